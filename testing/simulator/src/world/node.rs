@@ -112,6 +112,8 @@ pub(crate) struct Process {
     pub(crate) resumed: TrueTime,
     /// The ballot in which the process leads, according to its events.
     pub(crate) leads: Option<Ballot>,
+    /// The highest ballot in any heartbeat that the process has received.
+    pub(crate) highest_heard: Ballot,
     /// Whether the process is in phase 1.
     pub(crate) prepares: bool,
     /// Whether the process has applied any entry yet.

@@ -121,6 +121,9 @@ impl Cluster {
         if let (Message::HandOver(_), Some(process)) = (&envelope.message, self.process(host)) {
             process.takeover_requested = process.clock.read(now);
         }
+        if let (Message::Heartbeat(heartbeat), Some(process)) = (&envelope.message, self.process(host)) {
+            process.highest_heard = process.highest_heard.max(heartbeat.ballot);
+        }
         let bound = self.staleness_bound(host, &envelope.message);
         self.step(host, Input::Receive(envelope));
         self.oracle.filter(self.check_staleness_bound(host, bound))?;

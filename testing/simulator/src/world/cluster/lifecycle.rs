@@ -153,6 +153,7 @@ impl Cluster {
             crash_point: doom.filter(|_| self.phase == RunPhase::Faults),
             resumed: self.now,
             leads: None,
+            highest_heard: Ballot::ZERO,
             prepares: false,
             has_applied: false,
             set_back: false,

@@ -40,9 +40,9 @@ pub(crate) enum Abstraction {
     NeededOldDisk,
     /// A new member that has not learned of its admission, and a peer that has not either.
     Joining,
-    /// A node that a leader has refused under a ballot above the node's promise.
-    Refused,
-    /// A node whose promise is below the lease term in its state.
+    /// A node that follows, or was refused under, a ballot that it has not promised.
+    UnpromisedLeader,
+    /// A node whose next ballot after a restart would be below the lease term in its state.
     BelowLeaseTerm,
     /// Two nodes.
     Pair,
@@ -124,7 +124,9 @@ struct Condition {
 struct History {
     /// Whether the node was admitted in a configuration that it has not learned yet.
     is_joining: bool,
-    /// The highest ballot above the node's promise whose leader has refused it, if there is one.
+    /// The ballot that the node follows, if it is above the node's promise.
+    unpromised_leader: Option<Ballot>,
+    /// The highest ballot whose leader has refused the node, if it is above the node's promise.
     refused_under: Option<Ballot>,
     is_below_lease_term: bool,
 }
@@ -153,6 +155,8 @@ pub(super) struct NodeState {
     /// Whether the node has learned a change, but not the newest chosen one.
     is_between_changes: bool,
     has_queued_requests: bool,
+    /// Whether the process has received a heartbeat under a ballot that it has not promised.
+    has_heard_higher_ballot: bool,
     promised: Ballot,
     chosen: Slot,
     epoch: u64,
@@ -173,9 +177,12 @@ impl NodeState {
         key(self) != key(before) || (self.chosen != before.chosen && self.position.progress != ChangeProgress::Retired)
     }
 
-    /// Returns whether the node leads during a change that is not in force yet.
-    pub(super) fn is_changing(&self) -> bool {
-        self.leads() && (self.knowledge.has_vote_for_change || self.position.progress == ChangeProgress::InWindow)
+    /// Returns whether a request is most useful now: the node leads during a transfer or during a change that is not in
+    /// force yet, or it has not promised the ballot of its leader.
+    pub(super) fn needs_requests(&self) -> bool {
+        let is_changing = self.knowledge.has_vote_for_change || self.position.progress == ChangeProgress::InWindow;
+        let unpromised = self.history.unpromised_leader.or(self.history.refused_under);
+        (self.leads() && (is_changing || self.condition.is_transferring)) || unpromised.is_some()
     }
 
     fn leads(&self) -> bool {
@@ -224,8 +231,9 @@ impl Cluster {
             },
             history: History {
                 is_joining: (node.introduced.as_ref()).is_some_and(|introduced| introduced.epoch() > newest.epoch()),
+                unpromised_leader: status.leader.filter(|ballot| *ballot > status.promised),
                 refused_under: Some(refusal).filter(|ballot| *ballot > status.promised),
-                is_below_lease_term: status.promised < process.lessor.term(),
+                is_below_lease_term: status.promised.next_for(host.node()) < process.lessor.term(),
             },
             known_progress: ChangeProgress::new(&status.configurations, status.known),
             has_disjoint_quorums: status.configurations.entries().len() > 1
@@ -240,6 +248,7 @@ impl Cluster {
             is_sole_voter: (ledger.quorums(status.configurations.newest_from())).can_make_progress(host.set()),
             is_between_changes: Epoch(1) < newest.epoch() && newest.epoch() < ledger.newest().epoch(),
             has_queued_requests: status.queued > 0,
+            has_heard_higher_ballot: process.highest_heard > status.promised,
             is_spare: self.can_spare(host),
             promised: status.promised,
             chosen: status.chosen,
@@ -321,14 +330,25 @@ pub(super) fn visits(event: u64, host: NodeIndex, states: &[NodeState]) -> Vec<V
         visit(Abstraction::NeededOldDisk, hash((position, is_in_force, next)));
     }
     if own.history.is_below_lease_term {
-        let may_campaign = (knowledge.may_lead, own.is_sole_voter, condition.has_healthy_leader);
-        visit(Abstraction::BelowLeaseTerm, hash((position, may_campaign)));
+        let may_campaign = (
+            own.is_sole_voter,
+            own.has_heard_higher_ballot,
+            condition.has_healthy_leader,
+        );
+        let is_durable = knowledge.durable_progress != ChangeProgress::InWindow;
+        visit(
+            Abstraction::BelowLeaseTerm,
+            hash((may_campaign, own.is_sole_voter.then_some((position, is_durable)))),
+        );
     }
-    if let Some(refusal) = own.history.refused_under {
-        let lower_leader = others().find(|other| other.leads() && (own.promised..refusal).contains(&other.promised));
-        let lower_leader = lower_leader.map(|leader| leader.condition.has_healthy_leader);
-        let follows = (condition.has_healthy_leader, own.has_queued_requests);
-        visit(Abstraction::Refused, hash((position.role, follows, lower_leader)));
+    if let Some(higher) = own.history.refused_under.or(own.history.unpromised_leader) {
+        let has_lower_leader = others().any(|other| other.leads() && (own.promised..higher).contains(&other.promised));
+        let refused = own.history.refused_under.map(|_| own.has_queued_requests);
+        let is_following = own.history.unpromised_leader.is_some();
+        visit(
+            Abstraction::UnpromisedLeader,
+            hash((refused, is_following, has_lower_leader)),
+        );
     }
     for other in others() {
         if other.is_between_changes && (own.history.is_joining || own.is_replaced) {

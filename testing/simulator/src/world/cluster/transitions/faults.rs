@@ -31,7 +31,7 @@ impl Cluster {
     pub(super) fn inject_step_fault(&mut self, target: NodeIndex, random: &mut Random) -> CheckResult {
         let (all, now) = (NodeSet::first(self.nodes.len() as u8), self.now);
         let some = NodeSet::from_bits(random.next_u64()) & all;
-        match random.below(38) {
+        match random.below(40) {
             0..5 => {
                 let kind = *random.pick(FAULT_KINDS);
                 self.trace
@@ -73,6 +73,16 @@ impl Cluster {
             }
             31..34 => return self.cut_power(*random.pick(&[all, all, some | target.set()])),
             34 => return self.make_sole_voter(target),
+            35..37 => {
+                self.add_filter(MessageFilter {
+                    from: all.minus(target.set()),
+                    to: target.set(),
+                    kinds: MessageKinds::RAISING_PROMISES,
+                    until: now + self.plan.tuning.election_timeout * 32,
+                    ends_at_campaign: false,
+                    action: FilterAction::Drop,
+                });
+            }
             _ => {
                 self.trace.line(|| format!("{now:?} all links heal"));
                 self.filters.clear();
@@ -173,16 +183,20 @@ impl Cluster {
         let until = now + random.duration_between(Duration::ZERO, longest);
         let ends_at_campaign = random.chance(400);
         for &(from, to) in links {
-            let filter = MessageFilter {
+            self.add_filter(MessageFilter {
                 from,
                 to,
                 kinds,
                 until,
                 ends_at_campaign,
                 action,
-            };
-            self.trace.line(|| format!("{now:?} fault: {filter:?}"));
-            self.filters.add(filter);
+            });
         }
+    }
+
+    fn add_filter(&mut self, filter: MessageFilter) {
+        let now = self.now;
+        self.trace.line(|| format!("{now:?} fault: {filter:?}"));
+        self.filters.add(filter);
     }
 }

@@ -14,9 +14,12 @@ pub(crate) struct MessageKinds(u8);
 impl MessageKinds {
     pub(crate) const ALL: MessageKinds = MessageKinds(u8::MAX);
 
+    /// The messages that raise a node's promise. Without them it still follows a leader, and fetches the chosen slots.
+    pub(crate) const RAISING_PROMISES: MessageKinds = MessageKinds(0b1100_0010);
+
     /// Draws all kinds, one kind, all but one, all but those of elections, or any set.
     pub(crate) fn draw(random: &mut Random) -> MessageKinds {
-        let (one, any) = (1 << random.below(6), random.next_u64() as u8);
+        let (one, any) = (1 << random.below(8), random.next_u64() as u8);
         MessageKinds(*random.pick(&[u8::MAX, one, one, !one, !0b11, any]))
     }
 
@@ -25,6 +28,8 @@ impl MessageKinds {
             Message::Canvass(_) | Message::CanvassReply(_) => 0,
             Message::Prepare(_) | Message::Promise(_) => 1,
             Message::Accepted(_) | Message::Decided(_) => 2,
+            Message::Accept(_) | Message::Relay(_) => 6,
+            Message::HandOver(_) => 7,
             _ => match message.urgency() {
                 MessagePriority::Control => 3,
                 MessagePriority::Replication => 4,

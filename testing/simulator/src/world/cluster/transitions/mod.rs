@@ -24,8 +24,8 @@ pub(crate) use self::abstract_state::Visit;
 /// The maximum number of events between the last branch and the recovery phase.
 const MAX_SEGMENT_EVENTS: u64 = 1_000;
 
-/// The probability that a client starts an operation after a step of a change, per mille. Otherwise a light load would
-/// rarely reach the first slots of the new configuration while the old ones are open.
+/// The probability that a client starts an operation after a step of a change or transfer, per mille. Otherwise a
+/// light load would rarely reach, for example, the first slots of a new configuration while the old ones are open.
 const REQUEST_RATE: u32 = 300;
 
 /// The part of a run from its start, or from a branch, to the next branch or the recovery phase.
@@ -91,7 +91,7 @@ impl Cluster {
                 self.random.workload = segment.random.fork();
                 self.random.process = segment.random.fork();
             }
-            if states[host.index()].is_changing() && segment.random.chance(REQUEST_RATE) {
+            if states[host.index()].needs_requests() && segment.random.chance(REQUEST_RATE) {
                 let client = segment.random.index(self.clients.len());
                 self.start_operation(client);
             }
