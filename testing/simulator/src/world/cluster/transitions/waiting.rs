@@ -92,7 +92,8 @@ impl Cluster {
             return Ok(());
         };
         let status = process.replica.status();
-        let (newest, first) = (status.configurations.newest(), status.configurations.newest_from());
+        let newest = status.configurations.newest();
+        let first = status.configurations.newest_from().max(status.chosen.next());
         let awaits_promises = status.healthy && status.opened.is_some_and(|opened| opened < newest.epoch());
         let limit = self.max_effective_timeout(host) + self.plan.tuning.heartbeat_interval;
         for ((_, member), reported) in self.wait_facts.promises.iter_mut().filter(|(key, _)| key.0 == ballot) {
