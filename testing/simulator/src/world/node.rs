@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use bytes::Bytes;
 use paxos::{Ballot, Entry, Lessor, Replica, Slot, Time, WakeReason};
 use quorum::{Configuration, Incarnation};
 
+use crate::node_index::NodeIndex;
 use crate::verification::coverage::CrashPoint;
 use crate::world::client::InFlightOperation;
 use crate::world::clock::{Clock, TrueTime};
@@ -54,6 +56,8 @@ pub(crate) struct Node {
     pub(crate) rolled_back: bool,
     /// The members that were admitted before the last rollback.
     pub(crate) members_at_rollback: Vec<paxos::MemberId>,
+    /// The last heartbeat from each other node, in runs that aim at transitions.
+    pub(crate) last_heartbeats: BTreeMap<NodeIndex, Bytes>,
     /// Whether any process of this node has had local reads enabled (D12).
     pub(crate) had_local_reads: bool,
     /// Only with a mutant that loses synced writes: the older disk contents to which the next crash reverts.
@@ -112,7 +116,7 @@ pub(crate) struct Process {
     pub(crate) resumed: TrueTime,
     /// The ballot in which the process leads, according to its events.
     pub(crate) leads: Option<Ballot>,
-    /// The highest ballot in any heartbeat that the process has received.
+    /// The highest ballot in any heartbeat that the process has received, in runs that aim at transitions.
     pub(crate) highest_heard: Ballot,
     /// Whether the process is in phase 1.
     pub(crate) prepares: bool,

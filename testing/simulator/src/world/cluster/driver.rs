@@ -116,13 +116,10 @@ impl Cluster {
         }
         self.change_facts.last_heard.insert((host, from), now);
         if self.plan.targets_transitions() {
-            self.wait_facts.on_deliver(host, &envelope);
+            self.record_delivery(host, &envelope, frame);
         }
         if let (Message::HandOver(_), Some(process)) = (&envelope.message, self.process(host)) {
             process.takeover_requested = process.clock.read(now);
-        }
-        if let (Message::Heartbeat(heartbeat), Some(process)) = (&envelope.message, self.process(host)) {
-            process.highest_heard = process.highest_heard.max(heartbeat.ballot);
         }
         let bound = self.staleness_bound(host, &envelope.message);
         self.step(host, Input::Receive(envelope));

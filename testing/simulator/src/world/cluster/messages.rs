@@ -88,21 +88,8 @@ impl Cluster {
             self.damage(host, to, &frame, bit);
             return Ok(());
         }
-        let connection = self.network.connection(host, to);
         for at in [second, first].into_iter().flatten() {
-            let what = NodeEvent::Deliver {
-                from: host,
-                connection,
-                frame: frame.clone(),
-            };
-            self.schedule.push(
-                at,
-                Event::At {
-                    host: to,
-                    boot: None,
-                    what,
-                },
-            );
+            self.deliver_at(at, host, to, frame.clone());
         }
         Ok(())
     }
@@ -117,15 +104,20 @@ impl Cluster {
             }
             FilterAction::Delay => {
                 self.tally.faults.hit(Fault::Delayed);
-                let connection = self.network.connection(from, host);
-                let what = NodeEvent::Deliver {
-                    from,
-                    connection,
-                    frame,
-                };
-                self.schedule.push(filter.until, Event::At { host, boot: None, what });
+                self.deliver_at(filter.until, from, host, frame);
             }
         }
+    }
+
+    /// Schedules the arrival of a frame over the current connection.
+    pub(super) fn deliver_at(&mut self, at: TrueTime, from: NodeIndex, host: NodeIndex, frame: Bytes) {
+        let connection = self.network.connection(from, host);
+        let what = NodeEvent::Deliver {
+            from,
+            connection,
+            frame,
+        };
+        self.schedule.push(at, Event::At { host, boot: None, what });
     }
 
     /// Corrupts a message in transit. The transport detects this by its checksum and resets the connection. The corrupt

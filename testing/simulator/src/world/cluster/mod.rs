@@ -210,6 +210,7 @@ impl Cluster {
             copy: None,
             rolled_back: false,
             members_at_rollback: Vec::new(),
+            last_heartbeats: BTreeMap::new(),
             had_local_reads: false,
             old_store: None,
         };

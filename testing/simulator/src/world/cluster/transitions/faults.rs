@@ -31,7 +31,7 @@ impl Cluster {
     pub(super) fn inject_step_fault(&mut self, target: NodeIndex, random: &mut Random) -> CheckResult {
         let (all, now) = (NodeSet::first(self.nodes.len() as u8), self.now);
         let some = NodeSet::from_bits(random.next_u64()) & all;
-        match random.below(40) {
+        match random.below(42) {
             0..5 => {
                 let kind = *random.pick(FAULT_KINDS);
                 self.trace
@@ -83,6 +83,7 @@ impl Cluster {
                     action: FilterAction::Drop,
                 });
             }
+            37..39 => self.repeat_old_heartbeat(target, random),
             _ => {
                 self.trace.line(|| format!("{now:?} all links heal"));
                 self.filters.clear();
@@ -99,6 +100,19 @@ impl Cluster {
             NodeIndex::all(self.nodes.len()).for_each(|peer| self.network.reset(host, peer));
         }
         machines.iter().try_for_each(|host| self.restart(NodeIndex(host)))
+    }
+
+    /// Delivers a late duplicate of the last heartbeat that `target` has received from some node, which may no longer lead.
+    fn repeat_old_heartbeat(&mut self, target: NodeIndex, random: &mut Random) {
+        let received = self.nodes[target.index()].last_heartbeats.iter();
+        let received: Vec<_> = received.map(|(from, frame)| (*from, frame.clone())).collect();
+        if received.is_empty() {
+            return;
+        }
+        let ((from, frame), now) = (random.pick(&received).clone(), self.now);
+        self.trace
+            .line(|| format!("{now:?} fault: the last heartbeat from {from} to {target} arrives again"));
+        self.deliver_at(now, from, target, frame);
     }
 
     /// Returns `target` and as few other nodes as it needs to make progress in some configuration that it knows.

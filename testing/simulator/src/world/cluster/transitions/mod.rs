@@ -10,6 +10,8 @@ pub(super) mod message_filters;
 pub(super) mod replacements;
 pub(super) mod waiting;
 
+use bytes::Bytes;
+use paxos::{Envelope, Message};
 use test_common::random::{Random, RandomStream};
 
 use self::abstract_state::NodeState;
@@ -104,6 +106,16 @@ impl Cluster {
             }
         }
         Ok(visits)
+    }
+
+    /// Records what the checks, the abstract state and the faults need to know about a message that `host` receives.
+    pub(super) fn record_delivery(&mut self, host: NodeIndex, envelope: &Envelope, frame: Bytes) {
+        self.wait_facts.on_deliver(host, envelope);
+        let node = &mut self.nodes[host.index()];
+        if let (Message::Heartbeat(heartbeat), Some(process)) = (&envelope.message, &mut node.process) {
+            process.highest_heard = process.highest_heard.max(heartbeat.ballot);
+            node.last_heartbeats.insert(NodeIndex::of(envelope.from.node), frame);
+        }
     }
 
     fn inject_faults_after_step(

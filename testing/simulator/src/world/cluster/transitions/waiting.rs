@@ -35,7 +35,7 @@ impl WaitFacts {
         }
     }
 
-    pub(crate) fn on_deliver(&mut self, host: NodeIndex, envelope: &Envelope) {
+    pub(super) fn on_deliver(&mut self, host: NodeIndex, envelope: &Envelope) {
         match &envelope.message {
             Message::ForwardRefused(refusal) if refusal.reason == RejectionReason::NotLeader => {
                 self.refusals.insert((host, refusal.ballot));
