@@ -56,8 +56,8 @@ pub(crate) struct Node {
     pub(crate) rolled_back: bool,
     /// The members that were admitted before the last rollback.
     pub(crate) members_at_rollback: Vec<paxos::MemberId>,
-    /// The last heartbeat from each other node, in runs that aim at transitions.
-    pub(crate) last_heartbeats: BTreeMap<NodeIndex, Bytes>,
+    /// The last heartbeat from each other node, with its ballot, in runs that aim at transitions.
+    pub(crate) last_heartbeats: BTreeMap<NodeIndex, (Ballot, Bytes)>,
     /// Whether any process of this node has had local reads enabled (D12).
     pub(crate) had_local_reads: bool,
     /// Only with a mutant that loses synced writes: the older disk contents to which the next crash reverts.

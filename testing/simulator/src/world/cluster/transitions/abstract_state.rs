@@ -40,7 +40,7 @@ pub(crate) enum Abstraction {
     NeededOldDisk,
     /// A new member that has not learned of its admission, and a peer that has not either.
     Joining,
-    /// A node that follows, or was refused under, a ballot that it has not promised.
+    /// A node that follows, or was refused under, a ballot that it has not promised, and could still follow an earlier leader.
     UnpromisedLeader,
     /// A node whose next ballot after a restart would be below the lease term in its state.
     BelowLeaseTerm,
@@ -157,6 +157,8 @@ pub(super) struct NodeState {
     has_queued_requests: bool,
     /// Whether the process has received a heartbeat under a ballot that it has not promised.
     has_heard_higher_ballot: bool,
+    /// The lowest ballot of the node's last heartbeats that its promise still allows.
+    lowest_acceptable_leader: Option<Ballot>,
     promised: Ballot,
     chosen: Slot,
     epoch: u64,
@@ -201,6 +203,7 @@ impl Cluster {
         let mut open_votes = journal.log.range(status.chosen.next(), journal.log.last());
         let index = newest.index_of(host.node(), node.incarnation);
         let (ledger, refusal) = (self.oracle.ledger(), self.wait_facts.highest_refusal(host));
+        let leaders = node.last_heartbeats.values().map(|(ballot, _)| *ballot);
         let latest_member = ledger.newest().member(host.node());
         NodeState {
             position: Position {
@@ -250,6 +253,7 @@ impl Cluster {
             has_queued_requests: status.queued > 0,
             has_heard_higher_ballot: process.highest_heard > status.promised,
             is_spare: self.can_spare(host),
+            lowest_acceptable_leader: leaders.filter(|ballot| *ballot >= status.promised).min(),
             promised: status.promised,
             chosen: status.chosen,
             epoch: newest.epoch().0,
@@ -341,13 +345,15 @@ pub(super) fn visits(event: u64, host: NodeIndex, states: &[NodeState]) -> Vec<V
             hash((may_campaign, own.is_sole_voter.then_some((position, is_durable)))),
         );
     }
-    if let Some(higher) = own.history.refused_under.or(own.history.unpromised_leader) {
-        let has_lower_leader = others().any(|other| other.leads() && (own.promised..higher).contains(&other.promised));
+    if let Some(higher) = own.history.refused_under.or(own.history.unpromised_leader)
+        && own.lowest_acceptable_leader.is_some_and(|lower| lower < higher)
+    {
         let refused = own.history.refused_under.map(|_| own.has_queued_requests);
         let is_following = own.history.unpromised_leader.is_some();
+        let is_leader_leaving = others().any(|other| other.promised == higher && other.condition.is_transferring);
         visit(
             Abstraction::UnpromisedLeader,
-            hash((refused, is_following, has_lower_leader)),
+            hash((refused, is_following, is_leader_leaving)),
         );
     }
     for other in others() {

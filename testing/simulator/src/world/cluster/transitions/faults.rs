@@ -105,7 +105,7 @@ impl Cluster {
     /// Delivers a late duplicate of the last heartbeat that `target` has received from some node, which may no longer lead.
     fn repeat_old_heartbeat(&mut self, target: NodeIndex, random: &mut Random) {
         let received = self.nodes[target.index()].last_heartbeats.iter();
-        let received: Vec<_> = received.map(|(from, frame)| (*from, frame.clone())).collect();
+        let received: Vec<_> = received.map(|(from, (_, frame))| (*from, frame.clone())).collect();
         if received.is_empty() {
             return;
         }

@@ -114,7 +114,8 @@ impl Cluster {
         let node = &mut self.nodes[host.index()];
         if let (Message::Heartbeat(heartbeat), Some(process)) = (&envelope.message, &mut node.process) {
             process.highest_heard = process.highest_heard.max(heartbeat.ballot);
-            node.last_heartbeats.insert(NodeIndex::of(envelope.from.node), frame);
+            node.last_heartbeats
+                .insert(NodeIndex::of(envelope.from.node), (heartbeat.ballot, frame));
         }
     }
 
