@@ -10,6 +10,7 @@ use crate::node_index::NodeIndex;
 use crate::verification::coverage::CrashPoint;
 use crate::world::client::InFlightOperation;
 use crate::world::clock::{Clock, TrueTime};
+use crate::world::cluster::ReceivedMessages;
 use crate::world::cluster::control_requests::ControlRequests;
 use crate::world::cluster::event::NodeEvent;
 use crate::world::cluster::lease_clients::PendingTask;
@@ -116,8 +117,8 @@ pub(crate) struct Process {
     pub(crate) resumed: TrueTime,
     /// The ballot in which the process leads, according to its events.
     pub(crate) leads: Option<Ballot>,
-    /// The highest ballot in any heartbeat that the process has received, in runs that aim at transitions.
-    pub(crate) highest_heard: Ballot,
+    /// What the process has received, in runs that aim at transitions.
+    pub(crate) received: ReceivedMessages,
     /// Whether the process is in phase 1.
     pub(crate) prepares: bool,
     /// Whether the process has applied any entry yet.

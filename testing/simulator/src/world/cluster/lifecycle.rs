@@ -21,7 +21,7 @@ use crate::world::store::JournalContents;
 use super::control_requests::ControlRequests;
 use super::event::{Event, NodeEvent};
 use super::snapshots::SnapshotTransfers;
-use super::{Cluster, RunPhase};
+use super::{Cluster, ReceivedMessages, RunPhase};
 
 impl Cluster {
     /// Starts a process if the journal passes its integrity checks. Otherwise the node stays down (A6).
@@ -153,7 +153,7 @@ impl Cluster {
             crash_point: doom.filter(|_| self.phase == RunPhase::Faults),
             resumed: self.now,
             leads: None,
-            highest_heard: Ballot::ZERO,
+            received: ReceivedMessages::default(),
             prepares: false,
             has_applied: false,
             set_back: false,

@@ -48,7 +48,9 @@ impl Cluster {
         }
         self.count_message(&envelope.message);
         self.change_facts.on_send(host, envelope);
-        self.wait_facts.on_send(envelope);
+        if let Some(process) = self.process(host) {
+            process.received.on_send(envelope);
+        }
         self.check_read_quorum(host, envelope)?;
         self.for_spec(|spec| spec.on_send(host, &envelope.message));
         let node = &self.nodes[host.index()];

@@ -61,7 +61,7 @@ use self::reports::ChangeFacts;
 pub(crate) use self::transitions::Visit;
 use self::transitions::message_filters::MessageFilters;
 use self::transitions::replacements::Replacement;
-use self::transitions::waiting::WaitFacts;
+pub(crate) use self::transitions::waiting::ReceivedMessages;
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
 use crate::plan::fault_scheduler::FaultScheduler;
@@ -119,7 +119,6 @@ pub(crate) struct Cluster {
     /// The node whose outputs were performed last.
     last_active: Option<NodeIndex>,
     change_facts: ChangeFacts,
-    wait_facts: WaitFacts,
     read_evidence: read_quorums::ReadEvidence,
     leadership: LeadershipState,
     outage: outage::Outage,
@@ -225,7 +224,6 @@ impl Cluster {
             filters: MessageFilters::default(),
             last_active: None,
             change_facts: ChangeFacts::default(),
-            wait_facts: WaitFacts::default(),
             read_evidence: read_quorums::ReadEvidence::default(),
             leadership: LeadershipState::new(plan.seed),
             outage: outage::Outage::new(&plan),

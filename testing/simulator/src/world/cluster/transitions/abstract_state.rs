@@ -157,7 +157,7 @@ pub(super) struct NodeState {
     has_queued_requests: bool,
     /// Whether the process has received a heartbeat under a ballot that it has not promised.
     has_heard_higher_ballot: bool,
-    /// The lowest ballot of the node's last heartbeats that its promise still allows.
+    /// The lowest ballot of the node's last heartbeats that its promise allows, and whose leader has not refused it.
     lowest_acceptable_leader: Option<Ballot>,
     promised: Ballot,
     chosen: Slot,
@@ -202,7 +202,7 @@ impl Cluster {
         let (newest, recorded) = (status.configurations.newest(), journal.configurations.as_ref());
         let mut open_votes = journal.log.range(status.chosen.next(), journal.log.last());
         let index = newest.index_of(host.node(), node.incarnation);
-        let (ledger, refusal) = (self.oracle.ledger(), self.wait_facts.highest_refusal(host));
+        let (ledger, refusals) = (self.oracle.ledger(), &process.received.refusals);
         let leaders = node.last_heartbeats.values().map(|(ballot, _)| *ballot);
         let latest_member = ledger.newest().member(host.node());
         NodeState {
@@ -235,7 +235,7 @@ impl Cluster {
             history: History {
                 is_joining: (node.introduced.as_ref()).is_some_and(|introduced| introduced.epoch() > newest.epoch()),
                 unpromised_leader: status.leader.filter(|ballot| *ballot > status.promised),
-                refused_under: Some(refusal).filter(|ballot| *ballot > status.promised),
+                refused_under: refusals.last().copied().filter(|ballot| *ballot > status.promised),
                 is_below_lease_term: status.promised.next_for(host.node()) < process.lessor.term(),
             },
             known_progress: ChangeProgress::new(&status.configurations, status.known),
@@ -251,9 +251,11 @@ impl Cluster {
             is_sole_voter: (ledger.quorums(status.configurations.newest_from())).can_make_progress(host.set()),
             is_between_changes: Epoch(1) < newest.epoch() && newest.epoch() < ledger.newest().epoch(),
             has_queued_requests: status.queued > 0,
-            has_heard_higher_ballot: process.highest_heard > status.promised,
+            has_heard_higher_ballot: process.received.highest_heartbeat > status.promised,
             is_spare: self.can_spare(host),
-            lowest_acceptable_leader: leaders.filter(|ballot| *ballot >= status.promised).min(),
+            lowest_acceptable_leader: leaders
+                .filter(|ballot| *ballot >= status.promised && !refusals.contains(ballot))
+                .min(),
             promised: status.promised,
             chosen: status.chosen,
             epoch: newest.epoch().0,

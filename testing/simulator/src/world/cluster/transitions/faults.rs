@@ -83,7 +83,7 @@ impl Cluster {
                     action: FilterAction::Drop,
                 });
             }
-            37..39 => self.repeat_old_heartbeat(target, random),
+            37..39 => self.repeat_old_heartbeats(target),
             _ => {
                 self.trace.line(|| format!("{now:?} all links heal"));
                 self.filters.clear();
@@ -102,17 +102,14 @@ impl Cluster {
         machines.iter().try_for_each(|host| self.restart(NodeIndex(host)))
     }
 
-    /// Delivers a late duplicate of the last heartbeat that `target` has received from some node, which may no longer lead.
-    fn repeat_old_heartbeat(&mut self, target: NodeIndex, random: &mut Random) {
-        let received = self.nodes[target.index()].last_heartbeats.iter();
-        let received: Vec<_> = received.map(|(from, (_, frame))| (*from, frame.clone())).collect();
-        if received.is_empty() {
-            return;
-        }
-        let ((from, frame), now) = (random.pick(&received).clone(), self.now);
+    /// Delivers a late duplicate of the last heartbeat that `target` has received from each node, which may no longer lead.
+    fn repeat_old_heartbeats(&mut self, target: NodeIndex) {
+        let now = self.now;
         self.trace
-            .line(|| format!("{now:?} fault: the last heartbeat from {from} to {target} arrives again"));
-        self.deliver_at(now, from, target, frame);
+            .line(|| format!("{now:?} fault: the last heartbeats to {target} arrive again"));
+        for (from, (_, frame)) in self.nodes[target.index()].last_heartbeats.clone() {
+            self.deliver_at(now, from, target, frame);
+        }
     }
 
     /// Returns `target` and as few other nodes as it needs to make progress in some configuration that it knows.

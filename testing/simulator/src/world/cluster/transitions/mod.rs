@@ -110,10 +110,11 @@ impl Cluster {
 
     /// Records what the checks, the abstract state and the faults need to know about a message that `host` receives.
     pub(super) fn record_delivery(&mut self, host: NodeIndex, envelope: &Envelope, frame: Bytes) {
-        self.wait_facts.on_deliver(host, envelope);
         let node = &mut self.nodes[host.index()];
-        if let (Message::Heartbeat(heartbeat), Some(process)) = (&envelope.message, &mut node.process) {
-            process.highest_heard = process.highest_heard.max(heartbeat.ballot);
+        if let Some(process) = &mut node.process {
+            process.received.on_deliver(envelope);
+        }
+        if let Message::Heartbeat(heartbeat) = &envelope.message {
             node.last_heartbeats
                 .insert(NodeIndex::of(envelope.from.node), (heartbeat.ballot, frame));
         }

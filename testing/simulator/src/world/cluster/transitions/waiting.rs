@@ -12,12 +12,14 @@ use crate::verification::checker::{CheckResult, ensure};
 use crate::world::clock::TrueTime;
 use crate::world::cluster::Cluster;
 
-/// The messages that these checks depend on.
+/// The messages that a process has received, as far as these checks and the abstract state depend on them.
 #[derive(Default)]
-pub(crate) struct WaitFacts {
-    /// The ballots whose leaders have told a node that they no longer lead, by that node.
-    refusals: BTreeSet<(NodeIndex, Ballot)>,
-    /// The complete promises that a ballot's leader has received from a member since its last request to that member.
+pub(crate) struct ReceivedMessages {
+    /// The highest ballot of any heartbeat.
+    pub(super) highest_heartbeat: Ballot,
+    /// The ballots whose leaders have told the process that they no longer lead.
+    pub(super) refusals: BTreeSet<Ballot>,
+    /// The complete promises from each member, since the last request to that member under the same ballot.
     promises: BTreeMap<(Ballot, MemberId), ReportedPrefix>,
 }
 
@@ -28,17 +30,18 @@ struct ReportedPrefix {
     awaited_since: Option<TrueTime>,
 }
 
-impl WaitFacts {
+impl ReceivedMessages {
     pub(crate) fn on_send(&mut self, envelope: &Envelope) {
         if let Message::Prepare(prepare) = &envelope.message {
             self.promises.remove(&(prepare.ballot, envelope.to));
         }
     }
 
-    pub(super) fn on_deliver(&mut self, host: NodeIndex, envelope: &Envelope) {
+    pub(super) fn on_deliver(&mut self, envelope: &Envelope) {
         match &envelope.message {
+            Message::Heartbeat(heartbeat) => self.highest_heartbeat = self.highest_heartbeat.max(heartbeat.ballot),
             Message::ForwardRefused(refusal) if refusal.reason == RejectionReason::NotLeader => {
-                self.refusals.insert((host, refusal.ballot));
+                self.refusals.insert(refusal.ballot);
             }
             Message::Promise(promise) if promise.to.is_none() => {
                 let entry = self.promises.entry((promise.ballot, envelope.from));
@@ -51,12 +54,6 @@ impl WaitFacts {
             _ => {}
         }
     }
-
-    /// Returns the highest ballot whose leader has told `host` that it no longer leads.
-    pub(super) fn highest_refusal(&self, host: NodeIndex) -> Ballot {
-        let mut own = self.refusals.iter().filter(|(node, _)| *node == host);
-        own.next_back().map_or(Ballot::ZERO, |(_, ballot)| *ballot)
-    }
 }
 
 impl Cluster {
@@ -66,7 +63,7 @@ impl Cluster {
         let Some(process) = &self.nodes[host.index()].process else {
             return Ok(());
         };
-        if self.wait_facts.highest_refusal(host) == Ballot::ZERO {
+        if process.received.refusals.is_empty() {
             return Ok(());
         }
         let status = process.replica.status();
@@ -74,7 +71,7 @@ impl Cluster {
             return Ok(());
         };
         ensure!(
-            status.queued == 0 || self.wait_facts.refusals.contains(&(host, leader)),
+            status.queued == 0 || process.received.refusals.contains(&leader),
             Liveness,
             "{host} follows {leader}, but does not forward its {} requests",
             status.queued
@@ -85,25 +82,27 @@ impl Cluster {
     /// L11: checks that a leader repeats its request to a member whose promise reports slots of an unopened configuration
     /// as chosen. The member may have restarted since, and then has only votes for them. Call it after the leader's timer.
     pub(crate) fn check_promises_renewed(&mut self, host: NodeIndex) -> CheckResult {
-        let Some(process) = &self.nodes[host.index()].process else {
+        if !self.plan.targets_transitions() || !self.nodes[host.index()].leads() {
             return Ok(());
-        };
-        let Some(ballot) = process.leads.filter(|_| self.plan.targets_transitions()) else {
+        }
+        let (now, limit) = (
+            self.now,
+            self.max_effective_timeout(host) + self.plan.tuning.heartbeat_interval,
+        );
+        let Some(process) = self.process(host) else {
             return Ok(());
         };
         let status = process.replica.status();
         let newest = status.configurations.newest();
         let first = status.configurations.newest_from().max(status.chosen.next());
         let awaits_promises = status.healthy && status.opened.is_some_and(|opened| opened < newest.epoch());
-        let limit = self.max_effective_timeout(host) + self.plan.tuning.heartbeat_interval;
-        for ((_, member), reported) in self.wait_facts.promises.iter_mut().filter(|(key, _)| key.0 == ballot) {
+        let promises = process.received.promises.iter_mut();
+        for ((_, member), reported) in promises.filter(|(key, _)| Some(key.0) == process.leads) {
             let is_member = newest.index_of(member.node, member.incarnation).is_some();
             let is_awaited = awaits_promises && is_member && reported.chosen >= first;
-            reported.awaited_since = is_awaited.then(|| reported.awaited_since.unwrap_or(self.now));
+            reported.awaited_since = is_awaited.then(|| reported.awaited_since.unwrap_or(now));
             ensure!(
-                reported
-                    .awaited_since
-                    .is_none_or(|since| self.now.since(since) <= limit),
+                reported.awaited_since.is_none_or(|since| now.since(since) <= limit),
                 Liveness,
                 "{host} waits for the slots up to {} that {member:?} has reported, and does not request its votes again",
                 reported.chosen
