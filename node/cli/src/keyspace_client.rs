@@ -21,6 +21,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a new keyspace may take to elect a leader.
 const FIRST_LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The timeout of the second attempt to list the keyspaces before a deletion.
+const SLOW_LIST_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// A client for the keyspace routes of the admin API.
 pub(crate) struct KeyspaceClient<'a> {
     pub(crate) admin: Endpoints,
@@ -46,46 +49,19 @@ impl<'a> KeyspaceClient<'a> {
 
     /// Deletes a keyspace. Returns a warning, if there is one.
     pub(crate) fn delete(&self, name: &str, accept: &[DeletionRisk]) -> Result<Option<String>> {
-        let id = self.current_id(name)?;
-        let (name, accept) = (name.to_owned(), accept.to_vec());
-        self.send_with_id(&KeyspaceRequest::Delete { name, id, accept })
+        KeyspaceRemoval::look_up(self.client(), name)?.delete(accept)
     }
 
     /// Purges a deleted keyspace. Returns a remark if there was none.
     pub(crate) fn purge(&self, name: &str) -> Result<Option<String>> {
-        let (id, name) = (self.current_id(name)?, name.to_owned());
-        self.send_with_id(&KeyspaceRequest::Purge { name, id })
+        KeyspaceRemoval::look_up(self.client(), name)?.purge()
     }
 
     /// Deletes and purges a keyspace.
     pub(crate) fn delete_and_purge(&self, name: &str) -> Result<()> {
-        let (id, name) = (self.current_id(name)?, name.to_owned());
-        self.send_with_id(&KeyspaceRequest::Delete {
-            name: name.clone(),
-            id,
-            accept: Vec::new(),
-        })?;
-        self.send_with_id(&KeyspaceRequest::Purge { name, id }).map(drop)
-    }
-
-    /// Returns the ID of the keyspace that has this name now, or `None` if the nodes report none. A deletion or purge
-    /// requires it, because an attempt that has timed out can arrive after the name was used again.
-    fn current_id(&self, name: &str) -> Result<Option<u64>> {
-        let listed = self.client().send(&calls::list_keyspaces())?;
-        let current = listed.into_iter().find(|shown| shown.name == name);
-        Ok(current.and_then(|shown| shown.id))
-    }
-
-    /// Like [`KeyspaceClient::send`], but repeats the request without its ID for a node that does not support that. If
-    /// an attempt may have taken effect, it reports that instead.
-    fn send_with_id(&self, request: &KeyspaceRequest) -> Result<Option<String>> {
-        let call = calls::change_keyspace(request, RetryPolicy::EachEndpoint);
-        match self.client().send(&call) {
-            Err(error) if error.has(FailureKind::Unsupported) && !error.has(FailureKind::Unknown) => {
-                self.send(&request.clone().with_required_id(None))
-            }
-            response => Ok(remark(&response?)),
-        }
+        let mut removal = KeyspaceRemoval::look_up(self.client(), name)?;
+        removal.delete(&[])?;
+        removal.purge().map(drop)
     }
 
     /// Like [`KeyspaceClient::send`], but repeats an idempotent request for a while after temporary failures.
@@ -154,6 +130,58 @@ impl<'a> KeyspaceClient<'a> {
             text += "\nno node in the home region can lead now; leadership moves there as soon as one can";
         }
         Ok(text)
+    }
+}
+
+/// Deletes or purges the keyspace that has a name now. The requests require its ID, because an attempt that has timed
+/// out can arrive after the name was used again.
+struct KeyspaceRemoval {
+    /// All calls share this client, which begins with the endpoint that has responded last.
+    client: AdminClient,
+    name: String,
+    /// `None` if the node reports no ID for this name.
+    id: Option<u64>,
+}
+
+impl KeyspaceRemoval {
+    fn look_up(mut client: AdminClient, name: &str) -> Result<KeyspaceRemoval> {
+        // A node that waits for unreachable replicas lists slowly, which must not prevent a deletion.
+        let listed = client.send(&calls::list_keyspaces()).or_else(|error| {
+            if !error.has(FailureKind::Unknown) {
+                return Err(error);
+            }
+            client.send(&calls::list_keyspaces().with_timeout(SLOW_LIST_TIMEOUT))
+        })?;
+        let current = listed.into_iter().find(|shown| shown.name == name);
+        Ok(KeyspaceRemoval {
+            client,
+            name: name.to_owned(),
+            id: current.and_then(|shown| shown.id),
+        })
+    }
+
+    fn delete(&mut self, accept: &[DeletionRisk]) -> Result<Option<String>> {
+        let (name, id, accept) = (self.name.clone(), self.id, accept.to_vec());
+        self.send(KeyspaceRequest::Delete { name, id, accept })
+    }
+
+    fn purge(&mut self) -> Result<Option<String>> {
+        let (name, id) = (self.name.clone(), self.id);
+        self.send(KeyspaceRequest::Purge { name, id })
+    }
+
+    /// Repeats the request without the ID if a node does not support that, unless an attempt may have taken effect.
+    fn send(&mut self, request: KeyspaceRequest) -> Result<Option<String>> {
+        let call = |request: &KeyspaceRequest| calls::change_keyspace(request, RetryPolicy::EachEndpoint);
+        let response = match self.client.send(&call(&request)) {
+            Err(error)
+                if self.id.is_some() && error.has(FailureKind::Unsupported) && !error.has(FailureKind::Unknown) =>
+            {
+                self.client.send(&call(&request.with_required_id(None)))
+            }
+            response => response,
+        };
+        Ok(remark(&response?))
     }
 }
 

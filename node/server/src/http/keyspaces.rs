@@ -85,7 +85,7 @@ impl IntoResponse for KeyspaceError {
         } else {
             FailureBody::refused(&reason, retryable)
         };
-        (code, Json(answer)).into_response()
+        (code, Extension(answer.outcome), Json(answer)).into_response()
     }
 }
 

@@ -90,6 +90,7 @@ impl KeyspaceAdmin {
         let Some(caller) = &self.catalogue.caller else {
             return self.execute(request).await;
         };
+        let (_, _, is_dry_run) = request.describe();
         let (mut last_error, mut may_have_effect) = (None, false);
         for replica in self.replicas(row).iter().take(MAX_ATTEMPTS) {
             let version = self.wire_version(replica.node);
@@ -111,7 +112,10 @@ impl KeyspaceAdmin {
             };
             match caller.call(replica, &call).await {
                 Ok(CallResponse::KeyspaceChanged(response)) => return Ok(response),
-                Ok(CallResponse::Never(reason)) => {
+                Ok(CallResponse::Never(mut reason)) => {
+                    if may_have_effect && !is_dry_run {
+                        reason += ". An earlier attempt of this request may have taken effect";
+                    }
                     last_error = Some(KeyspaceError::permanent(reason));
                     break;
                 }
@@ -125,7 +129,6 @@ impl KeyspaceAdmin {
                 Ok(_) | Err(_) => may_have_effect = true,
             }
         }
-        let (_, _, is_dry_run) = request.describe();
         let result = match last_error {
             Some(error) => Err(error),
             None => self.execute(request).await,
