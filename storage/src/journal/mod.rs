@@ -457,6 +457,11 @@ impl Journal {
         self.queue.trim(to);
     }
 
+    /// Like [`Journal::trim`], but does not defer a small trim, which can free a whole value log file. It costs a sync.
+    pub fn trim_immediately(&self, to: Slot) {
+        self.queue.trim_immediately(to);
+    }
+
     /// Loads the chosen values of the slots `from..=to`: as many as fit into `max_bytes`, but at least one. May be
     /// called from any thread. The caller must request only slots that it knows to be chosen.
     ///

@@ -447,7 +447,7 @@ impl Driver {
                 Output::Condemn { by, remembered, held } => {
                     self.journal_guard.report_outdated(by.node, remembered, held)
                 }
-                Output::Trim(slot) => self.journal.trim(slot),
+                Output::Trim(slot) => self.trim_journal(slot),
                 Output::Event(event) => self.report_event(event),
             }
         }

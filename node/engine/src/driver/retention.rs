@@ -3,16 +3,18 @@
 use std::time::Duration;
 
 use base::space::has_enough_space;
+use paxos::Slot;
 use status::DiskStatus;
 use tracing::warn;
 
 use super::Driver;
 
-/// If the archive's next upload is overdue by more than this many seconds, a nearly full disk keeps no log for it.
+/// If the archive's next upload is overdue by more than this many seconds, a nearly full disk keeps little log for it.
 const MAX_OVERDUE_SECONDS: f64 = 30.0;
 
-/// Even a full disk keeps this much log for other members. It is small enough for the journal to compact its files.
-const MIN_PEER_RETENTION_BYTES: u64 = 16 << 20;
+/// Even a full disk keeps this much log for other members and for the archive. It is small enough for the journal to
+/// compact its files.
+const MIN_RETENTION_BYTES: u64 = 16 << 20;
 
 impl Driver {
     /// Tells the core which slots the archiver still needs, and how much it may keep for other members.
@@ -21,11 +23,26 @@ impl Driver {
         let disk = *self.publisher.space.borrow();
         let interval = self.publisher.settings.backup.interval;
         let is_affordable = || can_retain(disk, backup.status().map_or(0.0, |status| status.lag_seconds), interval);
-        let after = backup.retained_after().filter(|_| is_affordable());
+        let is_small = |after: Slot| {
+            let log = self.replica.status();
+            is_small_backlog(after, log.trimmed, log.journal_bytes)
+        };
+        let after = backup
+            .retained_after()
+            .filter(|after| is_affordable() || is_small(*after));
         self.replica.retain_log_after(after);
         let limit = peer_retention_limit(disk, || self.publisher.reader.live_size());
         self.warn_of_retention_limit(limit);
         self.replica.limit_peer_retention(limit);
+    }
+
+    /// Trims the journal up to `to`. A nearly full disk may get no further writes, so it does not wait for a larger trim.
+    pub(super) fn trim_journal(&self, to: Slot) {
+        if is_nearly_full(*self.publisher.space.borrow()) {
+            self.journal.trim_immediately(to);
+        } else {
+            self.journal.trim(to);
+        }
     }
 
     /// Logs the first time that the log exceeds the limit, in each period with a nearly full disk.
@@ -51,13 +68,22 @@ fn can_retain(disk: DiskStatus, lag_seconds: f64, interval: Duration) -> bool {
         || lag_seconds <= interval.as_secs_f64() + MAX_OVERDUE_SECONDS
 }
 
+/// Returns whether the log still has all slots after `archived`, and is small enough to keep on any disk.
+fn is_small_backlog(archived: Slot, trimmed: Slot, log_bytes: u64) -> bool {
+    trimmed <= archived && log_bytes <= MIN_RETENTION_BYTES
+}
+
+/// Returns whether the `NOSPACE` alarm is raised, or soon will be.
+fn is_nearly_full(disk: DiskStatus) -> bool {
+    !has_enough_space(disk.free_bytes, disk.reserve_bytes, false)
+}
+
 /// Returns how many bytes a nearly full disk keeps for members that are behind. A member that is down must not stop all
 /// writes, so the limit applies shortly before the `NOSPACE` alarm is raised, and until it clears.
 ///
 /// A log that is smaller than the store is kept, because the member may have space for it but not for a snapshot.
 fn peer_retention_limit(disk: DiskStatus, store_bytes: impl FnOnce() -> u64) -> Option<u64> {
-    let is_nearly_full = !has_enough_space(disk.free_bytes, disk.reserve_bytes, false);
-    is_nearly_full.then(|| store_bytes().max(MIN_PEER_RETENTION_BYTES))
+    is_nearly_full(disk).then(|| store_bytes().max(MIN_RETENTION_BYTES))
 }
 
 #[cfg(test)]
@@ -92,5 +118,12 @@ mod tests {
         assert!(can_retain(disk(199), 3.0, second));
         assert!(!can_retain(disk(199), 32.0, second));
         assert!(can_retain(disk(199), 600.0, 600 * second));
+    }
+
+    #[test]
+    fn a_small_backlog_is_kept_until_the_archive_has_a_gap() {
+        assert!(is_small_backlog(Slot(7), Slot(7), 16 << 20));
+        assert!(!is_small_backlog(Slot(7), Slot(7), 17 << 20));
+        assert!(!is_small_backlog(Slot(7), Slot(8), 0));
     }
 }

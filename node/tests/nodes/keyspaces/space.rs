@@ -193,15 +193,20 @@ async fn a_snapshot_that_does_not_fit_is_dropped_above_the_reserve() {
     assert!(has_enough(&cluster.members[2]).await);
 }
 
-/// All values are in the newest value log file, which the journal's last slots refer to.
+/// All values are in the newest value log file. The journal's last slots refer to it, and are too small for an ordinary trim.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleting_and_compacting_the_newest_values_frees_a_full_disk() {
     let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
         return;
     };
-    let cluster = start(1, &disk, "").await;
+    let cluster = start(1, &disk, "[limits]\nkeep_bytes = \"1MiB\"").await;
     let member = &cluster.members[0];
     fill(&cluster, 0, 24).await;
+    let is_trimmed = async || {
+        let status = member.status().await?;
+        (status.flushed == status.applied && status.trimmed > 0).then_some(())
+    };
+    cluster.until("the journal is trimmed", is_trimmed).await;
     leave_free(&mut disk, RESERVE_BYTES - (1 << 20));
     let is_full = async || (!has_enough(member).await).then_some(());
     cluster.until("the disk is full", is_full).await;
