@@ -126,8 +126,7 @@ fn add_imports(path: &Path, depth: usize, skipped: &[&str], imported: &mut BTree
         let code: String = text.lines().filter_map(|line| line.split("//").next()).collect();
         let upwards = "super::".repeat(depth + usize::from(!path.ends_with("mod.rs")));
         for rest in ["crate::", &upwards].iter().flat_map(|root| code.split(root).skip(1)) {
-            let list = rest.strip_prefix('{').and_then(|list| list.split('}').next());
-            let paths = list.map_or(vec![rest], |list| list.split(',').collect());
+            let paths = rest.strip_prefix('{').map_or(vec![rest], split_list);
             let firsts = paths.into_iter().filter_map(|path| {
                 path.trim()
                     .split(|letter: char| !letter.is_alphanumeric() && letter != '_')
@@ -136,4 +135,29 @@ fn add_imports(path: &Path, depth: usize, skipped: &[&str], imported: &mut BTree
             imported.extend(firsts.map(str::to_owned));
         }
     }
+}
+
+/// Returns the items of an import list, which begins after its opening brace. A nested list stays within its item.
+fn split_list(list: &str) -> Vec<&str> {
+    let (mut items, mut start, mut depth) = (Vec::new(), 0, 0);
+    for (at, letter) in list.char_indices() {
+        match (letter, depth) {
+            (',' | '}', 0) => {
+                items.push(&list[start..at]);
+                start = at + 1;
+                if letter == '}' {
+                    break;
+                }
+            }
+            ('{', _) => depth += 1,
+            ('}', _) => depth -= 1,
+            _ => {}
+        }
+    }
+    items
+}
+
+#[test]
+fn an_import_after_a_nested_list_is_found() {
+    assert_eq!(split_list("a::{b, c}, d}; e, f"), ["a::{b, c}", " d"]);
 }
