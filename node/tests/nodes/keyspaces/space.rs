@@ -223,7 +223,14 @@ async fn deleting_and_compacting_the_newest_values_frees_a_full_disk() {
         physical: true,
     };
     client.compact(compaction).await.expect("a compaction");
-    let has_space = async || has_enough(member).await.then_some(());
+    let has_space = async || {
+        // Unlike a real file system, this disk counts a deleted file until its directory is synced.
+        for name in ["data/journal", "data/state"] {
+            let directory = std::fs::File::open(disk.directory().join(name)).expect("a directory");
+            directory.sync_all().expect("synced");
+        }
+        has_enough(member).await.then_some(())
+    };
     cluster.until("the disk has space again", has_space).await;
     put_with_retry(&cluster, member.clients, put("after", "v")).await;
 }
