@@ -68,7 +68,7 @@ impl Cluster {
                 (process.prepares, process.leads) = (false, None::<Ballot>);
                 Some(CoveragePoint::SteppedDown)
             }
-            ReplicaEvent::Following(_) => {
+            ReplicaEvent::Following(_) | ReplicaEvent::Overtaken { .. } => {
                 (process.prepares, process.leads) = (false, None);
                 None
             }
