@@ -136,10 +136,11 @@ fn find_quorum_loss(
     let (all, in_maintenance) = (nodes(&change.next), subject.in_maintenance());
     let mut started = &all - &in_maintenance;
     started.retain(|node| subject.view.default.votes(*node) || is_new(subject.cluster, &change.next, *node));
-    // A running node may not have started its replica yet, and never does once it is removed.
-    let mut unstarted = &losses.removed - &voting;
-    unstarted.retain(|node| subject.view.default.votes(*node));
-    let needs_unstarted = subject.quorum_needing(&(&voting | &unstarted), &unstarted).is_some();
+    // A running node may not have started its replica yet, and never does once it is removed. Any quorum that is missing
+    // now may need it, because nobody knows which of the other voters will return.
+    let may_be_unstarted = |node: &NodeId| subject.has_voter(*node) && subject.view.default.votes(*node);
+    let needs_unstarted =
+        losses.removed.difference(&voting).any(may_be_unstarted) && subject.voters(&voting).missing_quorum().is_some();
     let follows_now = transition.completes(&(&(&voting - &immediate) - &in_maintenance), &started);
     let is_member = |node: &NodeId| subject.cluster.member(*node).is_some();
     let has_failed = |node: &NodeId| is_member(node) && !voting.contains(node) && !subject.view.default.votes(*node);
@@ -159,11 +160,11 @@ fn find_quorum_loss(
     if let Some(missing) = subject.quorum_needing(&holders, &lost(transition.completes(&remaining, &all))) {
         return Some(Problem::QuorumLost(missing));
     }
-    // Without a leader, even a node that is down may be needed, because one that runs may have lost its replica. If a
-    // removed node is added again, the leader may still be following any earlier members of the cluster.
-    let given_up = losses.replaced.iter().chain(&losses.removed);
-    let mut voters = given_up.filter(|node| subject.has_voter(**node));
-    let is_unconfirmed = voters.any(|node| subject.log.voting.is_none() || !is_member(node));
+    // Without a leader, any replica may be needed: one that is down, because one that runs may have lost its data, and a
+    // learner, because the next leader may complete a promotion that its predecessor has proposed. If a removed node is
+    // added again, the leader may still be following any earlier members of the cluster.
+    let is_former_voter = |node: &NodeId| subject.has_voter(*node) && !is_member(node);
+    let is_unconfirmed = (losses.disks().iter()).any(|node| subject.log.voting.is_none() || is_former_voter(node));
     // Without a leader, the view may lack an unretired configuration that has a former member.
     let is_former = |node: &NodeId| !is_member(node) || subject.present.member(*node).is_none();
     let mut former = subject.log.row.iter().flat_map(unretired_copies).filter(is_former);

@@ -814,6 +814,36 @@ fn a_running_node_is_kept_while_an_election_needs_its_unstarted_replica() {
 }
 
 #[test]
+fn a_running_node_is_kept_although_its_unstarted_replica_would_not_complete_a_quorum() {
+    let cluster = |voting: &[u64]| {
+        let cluster = Cluster::new("abcdeab").with("orders", "", "counts 6/2");
+        let mut cluster = cluster.after(update(7, |member| member.role = Role::Learner));
+        cluster.0.keyspaces[0].voting = Some(voting.iter().copied().map(NodeId).collect());
+        cluster
+    };
+    let is_unconfirmed = |cluster: Cluster| {
+        let findings = cluster.assess(remove(7)).findings;
+        findings.iter().any(|found| found.problem == Problem::Unconfirmed)
+    };
+    // If only one of the nodes 5 and 6 returns, an election needs node 7.
+    assert!(is_unconfirmed(cluster(&[1, 2, 3, 4]).down(5).down(6)));
+    assert!(!is_unconfirmed(cluster(&[1, 2, 3, 4]).down(5).down(6).down(7)));
+}
+
+#[test]
+fn a_keyspace_without_a_leader_may_be_promoting_any_learner() {
+    let cluster = || {
+        Cluster::new("aaaabbc")
+            .after(update(4, |member| member.role = Role::Learner))
+            .with_orders("a")
+    };
+    assert_eq!(cluster().risks(remove(4)), "");
+    assert_eq!(cluster().risks(replace(4)), "");
+    assert_eq!(cluster().leaderless().risks(remove(4)), "orders behind");
+    assert_eq!(cluster().leaderless().risks(replace(4)), "orders behind");
+}
+
+#[test]
 fn a_change_is_not_blamed_for_an_earlier_removal() {
     let cluster = Cluster::new("aaabbcc").with("orders", "a", "counts 3/1");
     let mut cluster = cluster.after(remove(3));
