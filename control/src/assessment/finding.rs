@@ -49,7 +49,8 @@ pub enum Problem {
     NoLeader,
     /// The leader of the changed log has not answered the vote check.
     VotesUnknown,
-    /// The log may have or adopt a configuration that the view lacks, and that needs a replaced or removed disk.
+    /// The log may need a replaced or removed disk: for a configuration that the view lacks, or for a replica that has
+    /// not started.
     Unconfirmed,
     /// The node still votes with the disk that is to be replaced.
     StillRunning(NodeId),
@@ -241,7 +242,9 @@ impl fmt::Display for Finding {
         };
         f.write_str(&match &self.problem {
             Problem::NoLeader => format!("no leader of {log} answers, so {log} may need it"),
-            Problem::Unconfirmed => format!("{log} may need the node's disk until it has a leader and has updated its members"),
+            Problem::Unconfirmed => format!(
+                "{log} may need the node's disk until it has a leader, has enough voters for an election, and has updated its members"
+            ),
             Problem::VotesUnknown => format!("the leader of {log} has not reported which members vote"),
             Problem::StillRunning(node) => format!("node {node} still votes in {log}"),
             Problem::NeededNow(rejection) => rejection.to_string(),

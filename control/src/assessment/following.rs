@@ -106,18 +106,48 @@ impl<'a> Transition<'a> {
     /// step before it learns of the loss. A deleted keyspace may have taken one step that the catalogue lacks.
     pub(super) fn quorum_needing(&self, is_lost: impl Fn(NodeId) -> bool) -> Option<MissingQuorum> {
         let count = if self.subject.log.is_deleted() { 1 } else { MAX_ROUNDS };
-        let (subject, voting) = (self.subject, self.subject.voting());
-        let runs = |node| subject.log.votes(node) || subject.view.default.votes(node);
         self.steps.iter().take(count).find_map(|step| {
-            let votes = |node| voting.contains(&node) || (is_new(subject.present, step, node) && runs(node));
+            let voting = self.voting_in(step);
+            let votes = |node| voting.contains(&node);
             let step = slice::from_ref(step);
             let missing = |votes: &dyn Fn(NodeId) -> bool| {
                 let remaining = Voters::new(step, |node| votes(node) && !is_lost(node));
                 MissingQuorum::of(&remaining).filter(|_| Voters::new(step, votes).missing_quorum().is_none())
             };
             // A member that has missed this vote check may have answered the leader's.
-            missing(&votes).or_else(|| missing(&|node| votes(node) || runs(node) || !is_lost(node)))
+            missing(&votes).or_else(|| missing(&|node| votes(node) || self.runs(node) || !is_lost(node)))
         })
+    }
+
+    /// Returns whether one of the steps has a voter that is lost, and lacks a quorum with the other current votes. It may
+    /// then need that voter, depending on which of the unavailable ones return.
+    pub(super) fn may_need(&self, is_lost: impl Fn(NodeId) -> bool) -> bool {
+        self.steps.iter().any(|step| {
+            let voting = self.voting_in(step);
+            let remaining = Voters::new(slice::from_ref(step), |node| voting.contains(&node) && !is_lost(node));
+            let mut voters = step.members().iter().filter(|member| member.role.votes());
+            voters.any(|member| is_lost(member.node)) && remaining.missing_quorum().is_some()
+        })
+    }
+
+    /// Returns whether, after one of the steps, some of `nodes` may lead, and no other member of the cluster may.
+    pub(super) fn has_step_led_only_by(&self, nodes: impl Fn(NodeId) -> bool) -> bool {
+        self.steps.iter().any(|step| {
+            let may_lead = |member: &&Member| member.role.leads() && self.cluster.member(member.node).is_some();
+            let mut leaders = step.members().iter().filter(may_lead).peekable();
+            leaders.peek().is_some() && leaders.all(|member| nodes(member.node))
+        })
+    }
+
+    /// Returns the nodes that would vote in a step: those that vote now, and the running ones that get a new replica.
+    fn voting_in(&self, step: &Configuration) -> BTreeSet<NodeId> {
+        let members = step.members().iter().map(|member| member.node);
+        let starting = members.filter(|node| is_new(self.subject.present, step, *node) && self.runs(*node));
+        self.subject.voting().into_iter().chain(starting).collect()
+    }
+
+    fn runs(&self, node: NodeId) -> bool {
+        self.subject.log.votes(node) || self.subject.view.default.votes(node)
     }
 
     /// V7: returns whether the leader can make all changes with the votes of these members. New members count once they

@@ -51,9 +51,8 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
     // M2: the keyspace may be in the middle of a move, or unable to follow already. Only the difference counts.
     let before = Transition::predict(subject, row, subject.cluster);
     let after = Transition::predict(subject, row, &change.next);
-    let is_replaced = |node| is_new(subject.cluster, &change.next, node);
     if subject.log.is_deleted() {
-        let is_lost = |node| is_replaced(node) || change.next.member(node).is_none();
+        let is_lost = |node| is_new(subject.cluster, &change.next, node) || change.next.member(node).is_none();
         let lost = losses.disks();
         if let Some(problem) = find_unrecorded_loss(subject, &before, &lost)
             .or_else(|| subject.find_undelete_loss(&lost))
@@ -70,23 +69,14 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
         }
         return;
     }
-    // M10: the leader may be about to add a replica on a running node, which never starts it once it is removed.
-    let leaves_without_replica = |node| {
-        let leaves = subject.cluster.member(node).is_some() && change.next.member(node).is_none();
-        leaves && subject.view.default.votes(node) && !losses.removed.contains(&node)
-    };
-    let find_pending_loss = || {
-        let replaced = before.quorum_needing(is_replaced).map(Problem::QuorumLost);
-        replaced.or_else(|| {
-            before
-                .quorum_needing(leaves_without_replica)
-                .map(|_| Problem::Unconfirmed)
-        })
-    };
-    if !subject.log.is_deleted()
-        && let Some(problem) = find_quorum_loss(subject, change, &losses, &after).or_else(find_pending_loss)
-    {
-        assessment.add(name, problem);
+    if !subject.log.is_deleted() {
+        let current = find_quorum_loss(subject, change, &losses, &after);
+        let pending = find_pending_loss(subject, change, &losses, &before, &after);
+        // Accepting a temporary risk must not hide that a quorum is lost for good.
+        let is_temporary = |problem: &Problem| !matches!(problem, Problem::QuorumLost(_));
+        if let Some(problem) = current.into_iter().chain(pending).min_by_key(is_temporary) {
+            assessment.add(name, problem);
+        }
     }
     let loses_vote = (&losses.disks() & &subject.voting())
         .iter()
@@ -125,6 +115,27 @@ fn find_unrecorded_loss(subject: &Subject<'_>, pending: &Transition<'_>, lost: &
         .map(Problem::UndeleteLost)
 }
 
+/// Checks the steps that the keyspace's leader may take before it learns of the change. `before` has those steps, and
+/// `after` the ones that it would take from its present configuration.
+fn find_pending_loss(
+    subject: &Subject<'_>,
+    change: &Reconfiguration,
+    losses: &Losses,
+    before: &Transition<'_>,
+    after: &Transition<'_>,
+) -> Option<Problem> {
+    if let Some(missing) = before.quorum_needing(|node| is_new(subject.cluster, &change.next, node)) {
+        return Some(Problem::QuorumLost(missing));
+    }
+    let leaves = |node| subject.cluster.member(node).is_some() && change.next.member(node).is_none();
+    // M10: the leader may be about to add a replica on a running node, which never starts it once it is removed.
+    let leaves_without_replica =
+        |node| leaves(node) && subject.view.default.votes(node) && !losses.removed.contains(&node);
+    // M5: a leader that has left the cluster makes no changes, so it would never promote a successor.
+    let loses_leaders = after.error.is_none() && before.has_step_led_only_by(leaves);
+    (before.may_need(leaves_without_replica) || loses_leaders).then_some(Problem::Unconfirmed)
+}
+
 /// Checks whether the keyspace keeps its quorums: first with all remaining nodes up, then with those that vote now.
 fn find_quorum_loss(
     subject: &Subject<'_>,
@@ -136,11 +147,11 @@ fn find_quorum_loss(
     let (all, in_maintenance) = (nodes(&change.next), subject.in_maintenance());
     let mut started = &all - &in_maintenance;
     started.retain(|node| subject.view.default.votes(*node) || is_new(subject.cluster, &change.next, *node));
-    // A running node may not have started its replica yet, and never does once it is removed. Any quorum that is missing
-    // now may need it, because nobody knows which of the other voters will return.
+    // A running node may not have started its replica yet, and never does once it is removed or replaced. Any quorum
+    // that is missing now may need it, because nobody knows which of the other voters will return.
     let may_be_unstarted = |node: &NodeId| subject.has_voter(*node) && subject.view.default.votes(*node);
     let needs_unstarted =
-        losses.removed.difference(&voting).any(may_be_unstarted) && subject.voters(&voting).missing_quorum().is_some();
+        losses.disks().difference(&voting).any(may_be_unstarted) && subject.voters(&voting).missing_quorum().is_some();
     let follows_now = transition.completes(&(&(&voting - &immediate) - &in_maintenance), &started);
     let is_member = |node: &NodeId| subject.cluster.member(*node).is_some();
     let has_failed = |node: &NodeId| is_member(node) && !voting.contains(node) && !subject.view.default.votes(*node);

@@ -63,7 +63,12 @@ pub(super) fn assess_stop(default: &Subject<'_>, node: NodeId, assessment: &mut 
 /// V7: neither of the node's disks can be relied on. The old one may only be unmounted, and the new one may never start.
 /// In `default`, the change needs a phase 1 quorum (R3) even if it only adds a learner.
 pub(super) fn assess_new_disk(default: &Subject<'_>, node: NodeId, assessment: &mut Assessment) {
-    let keyspaces = Vec::from_iter(affected_keyspaces(default, node));
+    // The next leader of a keyspace may complete the promotion of a learner.
+    let may_promote = |keyspace: &Subject<'_>| {
+        let is_learner = !keyspace.has_voter(node) && keyspace.holders().contains(&node);
+        is_learner && keyspace.log.voting.is_none() && !keyspace.log.is_deleted() && !keyspace.is_lost()
+    };
+    let keyspaces = Vec::from_iter(affected_keyspaces(default, node).chain(default.keyspaces().filter(may_promote)));
     for subject in std::iter::once(default).chain(&keyspaces) {
         let lost = subject.quorum_needing(&subject.holders(), &BTreeSet::from([node]));
         let problem = if subject.log.is_deleted() {

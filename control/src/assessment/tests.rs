@@ -113,6 +113,11 @@ impl Cluster {
         summary(&self.assess(edit))
     }
 
+    fn is_unconfirmed(&self, edit: impl Fn(&mut Proposal)) -> bool {
+        let findings = self.assess(edit).findings;
+        findings.iter().any(|found| found.problem == Problem::Unconfirmed)
+    }
+
     fn risks_of(&self, change: &Change) -> String {
         summary(&assess(&self.0, change))
     }
@@ -133,6 +138,10 @@ fn update(node: u64, edit: impl Fn(&mut Member)) -> impl Fn(&mut Proposal) {
                 .expect("a member"),
         )
     }
+}
+
+fn set_role(node: u64, role: Role) -> impl Fn(&mut Proposal) {
+    update(node, move |member| member.role = role)
 }
 
 fn remove(node: u64) -> impl Fn(&mut Proposal) {
@@ -544,7 +553,7 @@ fn a_new_keyspace_must_not_need_nodes_in_maintenance() {
 
 #[test]
 fn a_keyspace_replaces_a_disk_before_it_changes_roles() {
-    let demote = update(1, |member| member.role = Role::Learner);
+    let demote = set_role(1, Role::Learner);
     let cluster = Cluster::new("abc").with_orders("").after(replace(2)).after(demote);
     let log = &cluster.0.keyspaces[0];
     let row = log.row.as_ref().expect("a keyspace");
@@ -629,15 +638,10 @@ fn a_removed_node_returns_only_once_its_keyspaces_are_known_to_have_retired_it()
 fn a_keyspace_that_was_deleted_during_a_change_may_need_every_replica() {
     let deleted = || Cluster::new("aaaaab").with_orders("a").deleted();
     assert_eq!(deleted().risks(replace(1)), "");
-    assert_eq!(
-        deleted()
-            .after(update(5, |member| member.role = Role::Acceptor))
-            .risks(replace(1)),
-        ""
-    );
-    let demoted = deleted().after(update(5, |member| member.role = Role::Learner));
+    assert_eq!(deleted().after(set_role(5, Role::Acceptor)).risks(replace(1)), "");
+    let demoted = deleted().after(set_role(5, Role::Learner));
     assert_eq!(demoted.risks(replace(1)), "");
-    let demoted = demoted.after(update(4, |member| member.role = Role::Learner));
+    let demoted = demoted.after(set_role(4, Role::Learner));
     assert_eq!(demoted.risks(replace(1)), "orders no-quorum");
     assert_eq!(demoted.risks(replace(6)), "");
 
@@ -657,9 +661,9 @@ fn a_keyspace_that_was_deleted_during_a_change_may_need_every_replica() {
 #[test]
 fn a_promotion_after_a_deletion_blocks_a_new_disk_only_if_a_quorum_may_need_the_old_one() {
     let promoted = || {
-        let cluster = Cluster::new("aaaabbb").after(update(4, |member| member.role = Role::Learner));
+        let cluster = Cluster::new("aaaabbb").after(set_role(4, Role::Learner));
         let deleted = cluster.with_orders("a").deleted();
-        deleted.after(update(4, |member| member.role = Role::Voter)).down(2)
+        deleted.after(set_role(4, Role::Voter)).down(2)
     };
     let join = Change::ReplaceDisk(NodeId(2));
     assert_eq!(promoted().risks_of(&join), "");
@@ -752,9 +756,7 @@ fn a_removal_waits_while_a_keyspace_may_add_a_replica_that_it_needs() {
 
 #[test]
 fn a_deletion_waits_until_the_keyspace_has_followed_a_demotion() {
-    let cluster = Cluster::new("aaabc")
-        .with_orders("a")
-        .after(update(3, |member| member.role = Role::Learner));
+    let cluster = Cluster::new("aaabc").with_orders("a").after(set_role(3, Role::Learner));
     let orders = &cluster.0.keyspaces[0];
     let row = orders.row.as_ref().expect("a keyspace");
     let result = check_deletion(row, &orders.configurations, cluster.present().members(), |_| true);
@@ -806,8 +808,7 @@ fn a_running_node_is_kept_while_an_election_needs_its_unstarted_replica() {
     let is_unconfirmed = |voting: &[u64]| {
         let mut cluster = Cluster::new("abcde").with("orders", "", "counts 4/2");
         cluster.0.keyspaces[0].voting = Some(voting.iter().copied().map(NodeId).collect());
-        let findings = cluster.assess(remove(5)).findings;
-        findings.iter().any(|found| found.problem == Problem::Unconfirmed)
+        cluster.is_unconfirmed(remove(5))
     };
     assert!(is_unconfirmed(&[1, 2, 3]));
     assert!(!is_unconfirmed(&[1, 2, 3, 4]));
@@ -815,32 +816,62 @@ fn a_running_node_is_kept_while_an_election_needs_its_unstarted_replica() {
 
 #[test]
 fn a_running_node_is_kept_although_its_unstarted_replica_would_not_complete_a_quorum() {
-    let cluster = |voting: &[u64]| {
-        let cluster = Cluster::new("abcdeab").with("orders", "", "counts 6/2");
-        let mut cluster = cluster.after(update(7, |member| member.role = Role::Learner));
-        cluster.0.keyspaces[0].voting = Some(voting.iter().copied().map(NodeId).collect());
-        cluster
+    // If only one of the nodes 4 and 5 returns, an election needs node 3.
+    let cluster = || {
+        let mut cluster = Cluster::new("aaaaabbbccc").with("orders", "a", "counts 4/2");
+        cluster.0.keyspaces[0].voting = Some([NodeId(1), NodeId(2)].into());
+        cluster.down(4).down(5)
     };
-    let is_unconfirmed = |cluster: Cluster| {
-        let findings = cluster.assess(remove(7)).findings;
-        findings.iter().any(|found| found.problem == Problem::Unconfirmed)
+    assert!(cluster().is_unconfirmed(remove(3)));
+    assert!(cluster().is_unconfirmed(replace(3)));
+    assert!(!cluster().down(3).is_unconfirmed(remove(3)));
+    assert!(!cluster().down(3).is_unconfirmed(replace(3)));
+}
+
+#[test]
+fn a_running_node_is_kept_although_its_next_replica_would_not_complete_a_quorum() {
+    let cluster = || {
+        Cluster::new("aaaaabbbccc")
+            .with("orders", "a", "counts 4/2")
+            .after(replace(3))
     };
-    // If only one of the nodes 5 and 6 returns, an election needs node 7.
-    assert!(is_unconfirmed(cluster(&[1, 2, 3, 4]).down(5).down(6)));
-    assert!(!is_unconfirmed(cluster(&[1, 2, 3, 4]).down(5).down(6).down(7)));
+    assert!(cluster().down(4).down(5).is_unconfirmed(remove(3)));
+    assert!(!cluster().is_unconfirmed(remove(3)));
 }
 
 #[test]
 fn a_keyspace_without_a_leader_may_be_promoting_any_learner() {
     let cluster = || {
         Cluster::new("aaaabbc")
-            .after(update(4, |member| member.role = Role::Learner))
+            .after(set_role(4, Role::Learner))
             .with_orders("a")
     };
     assert_eq!(cluster().risks(remove(4)), "");
     assert_eq!(cluster().risks(replace(4)), "");
     assert_eq!(cluster().leaderless().risks(remove(4)), "orders behind");
     assert_eq!(cluster().leaderless().risks(replace(4)), "orders behind");
+}
+
+#[test]
+fn a_missing_leader_does_not_hide_that_a_pending_step_loses_its_quorum() {
+    let cluster = Cluster::new("aabbc").after(set_role(2, Role::Learner)).with_orders("a");
+    let cluster = cluster.after(set_role(2, Role::Voter));
+    assert_eq!(cluster.risks(replace(2)), "orders no-quorum");
+    assert_eq!(cluster.leaderless().risks(replace(2)), "orders no-quorum");
+}
+
+#[test]
+fn a_removal_waits_while_a_keyspace_may_make_the_node_its_only_voter() {
+    let cluster = Cluster::new("aabbc").after(set_role(1, Role::Learner)).with_orders("a");
+    assert!(!cluster.is_unconfirmed(remove(1)));
+    let cluster = cluster.after(|proposal| {
+        set_role(1, Role::Voter)(proposal);
+        set_role(2, Role::Learner)(proposal);
+    });
+    assert!(cluster.is_unconfirmed(|proposal| {
+        set_role(2, Role::Voter)(proposal);
+        remove(1)(proposal);
+    }));
 }
 
 #[test]

@@ -113,6 +113,9 @@ impl Blocker {
             Blocker::Deleting => {
                 format!("{self}. If that was interrupted, cancel it first: synod keyspace undelete {keyspace}")
             }
+            Blocker::LeaderRemoved => format!(
+                "{self}. If it is the only voter, promote another member: synod member role --keyspace {keyspace} MEMBER voter"
+            ),
             _ if self.lacks_voter() => format!(
                 "{self}. Add a voter in its regions, or let one of its acceptors lead: \
                  synod member role --keyspace {keyspace} MEMBER voter"

@@ -84,11 +84,14 @@ fn a_node_that_still_runs_is_not_replaced() {
 }
 
 #[test]
-fn a_keyspace_without_a_leader_keeps_out_only_its_voters() {
+fn a_keyspace_without_a_leader_keeps_out_only_its_members() {
     let mut view = with_orders(cluster("majority", "aaaAbb"), "majority", "a");
     view.keyspaces[0].voting = None;
-    assert_outcome(join(&view, 1), Some("no leader of orders"));
-    for node in [4, 5, 7] {
+    // Node 4 is a learner, whose promotion the last leader may have proposed.
+    for node in [1, 4] {
+        assert_outcome(join(&view, node), Some("no leader of orders"));
+    }
+    for node in [5, 7] {
         assert_outcome(join(&view, node), None);
     }
 }
