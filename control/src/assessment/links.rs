@@ -32,7 +32,8 @@ impl Subject<'_> {
 
     /// Checks whether failed links would stop the log under `after`, at once or with one more failure.
     pub(super) fn find_link_problem(&self, before: &Configuration, after: &Configuration) -> Option<Problem> {
-        if self.view.failed_links.is_empty() || self.log.is_deleted() {
+        // M2: a log that keeps its configuration loses nothing, even if the links already stop its leader.
+        if self.view.failed_links.is_empty() || self.log.is_deleted() || after.is_same(before) {
             return None;
         }
         let (voting, none) = (self.voting(), BTreeSet::new());
