@@ -201,6 +201,16 @@ fn a_change_of_members_is_assessed_with_the_remaining_links() {
 }
 
 #[test]
+fn a_keyspace_whose_leader_is_cut_off_blocks_no_change_outside_its_placement() {
+    let view = with_orders(cluster("majority", "aaabbcc"), "counts 3/2", "a");
+    let mut view = with_cuts(view, &[[1, 2], [1, 3]]);
+    view.keyspaces[0].leader = Some(NodeId(1));
+    let next = cluster("majority", "aaabbc").default.configurations.remove(0);
+    let findings = assess(&view, &Change::reconfigure("default", next)).findings;
+    assert!(findings.iter().all(|finding| finding.log != "orders"), "{findings:?}");
+}
+
+#[test]
 fn a_goal_is_refused_if_no_leader_would_reach_its_quorums() {
     let change = Change::SetGoal {
         log: "default".to_owned(),
