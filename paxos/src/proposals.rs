@@ -257,6 +257,11 @@ impl Replica {
         let Some((ballot, leader)) = self.election.leader() else {
             return;
         };
+        if ballot < self.proposals.retried_below && self.proposals.queue.has_retries() {
+            // X2: a delayed message has made this node follow a deposed leader again. That leader may have proposed the
+            // first copy of a retry, and could reject the second. Retries wait for a later leader, or for their deadline.
+            return;
+        }
         self.proposals.forward_changes(&mut self.cx, ballot, leader);
         self.proposals.forward_commands(&mut self.cx, ballot, leader);
     }
