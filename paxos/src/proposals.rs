@@ -257,13 +257,18 @@ impl Replica {
         let Some((ballot, leader)) = self.election.leader() else {
             return;
         };
-        if ballot < self.proposals.retried_below && self.proposals.queue.has_retries() {
-            // X2: a delayed message has made this node follow a deposed leader again. That leader may have proposed the
-            // first copy of a retry, and could reject the second. Retries wait for a later leader, or for their deadline.
-            return;
-        }
+        // X2: a delayed message can make this node follow an older ballot again. Its leader may have proposed the first
+        // copy of a retry, and could reject the second. So retries wait for a later leader, or for their deadline.
+        let held = if ballot < self.proposals.retried_below {
+            self.proposals.queue.take_retries()
+        } else {
+            Vec::new()
+        };
         self.proposals.forward_changes(&mut self.cx, ballot, leader);
         self.proposals.forward_commands(&mut self.cx, ballot, leader);
+        for retry in held.into_iter().rev() {
+            self.proposals.queue.push_front(retry);
+        }
     }
 
     /// L6: handles requests sent under older ballots that the new leader's phase 1 did not recover. Their outcome is

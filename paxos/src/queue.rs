@@ -118,6 +118,14 @@ impl CommandQueue {
         taken
     }
 
+    /// X2: dequeues the commands that an earlier leader may have proposed.
+    pub(crate) fn take_retries(&mut self) -> Vec<QueuedCommand> {
+        let retries = self.commands.iter().filter(|queued| queued.may_be_proposed);
+        let retries = retries.cloned().collect();
+        self.retain(|queued| !queued.may_be_proposed);
+        retries
+    }
+
     pub(crate) fn retain(&mut self, mut keep: impl FnMut(&QueuedCommand) -> bool) {
         let (bytes, retries) = (&mut self.bytes, &mut self.retries);
         self.commands.retain(|queued| {
