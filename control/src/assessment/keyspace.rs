@@ -71,10 +71,10 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
     }
     if !subject.log.is_deleted() {
         let current = find_quorum_loss(subject, change, &losses, &after);
-        let pending = find_pending_loss(subject, change, &losses, &before, &after);
-        // Accepting a temporary risk must not hide that a quorum is lost for good.
-        let is_temporary = |problem: &Problem| !matches!(problem, Problem::QuorumLost(_));
-        if let Some(problem) = current.into_iter().chain(pending).min_by_key(is_temporary) {
+        let pending = find_pending_loss(subject, change, &before, &after);
+        // A disk that may be needed must not hide one that is known to be needed.
+        let is_unconfirmed = |problem: &Problem| *problem == Problem::Unconfirmed;
+        if let Some(problem) = current.into_iter().chain(pending).min_by_key(is_unconfirmed) {
             assessment.add(name, problem);
         }
     }
@@ -120,20 +120,22 @@ fn find_unrecorded_loss(subject: &Subject<'_>, pending: &Transition<'_>, lost: &
 fn find_pending_loss(
     subject: &Subject<'_>,
     change: &Reconfiguration,
-    losses: &Losses,
     before: &Transition<'_>,
     after: &Transition<'_>,
 ) -> Option<Problem> {
-    if let Some(missing) = before.quorum_needing(|node| is_new(subject.cluster, &change.next, node)) {
+    let is_replaced = |node| is_new(subject.cluster, &change.next, node);
+    if let Some(missing) = before.quorum_needing(is_replaced) {
         return Some(Problem::QuorumLost(missing));
     }
-    let leaves = |node| subject.cluster.member(node).is_some() && change.next.member(node).is_none();
-    // M10: the leader may be about to add a replica on a running node, which never starts it once it is removed.
-    let leaves_without_replica =
-        |node| leaves(node) && subject.view.default.votes(node) && !losses.removed.contains(&node);
+    // M1: a node that does not run is declared lost.
+    let runs = |node| subject.view.default.votes(node) && subject.cluster.member(node).is_some();
+    let leaves = |node| runs(node) && change.next.member(node).is_none();
+    // M10: the leader may be about to add a replica, which a disk never starts once it is removed or replaced.
+    let holders = subject.holders();
+    let never_starts = |node| !holders.contains(&node) && (leaves(node) || (runs(node) && is_replaced(node)));
     // M5: a leader that has left the cluster makes no changes, so it would never promote a successor.
     let loses_leaders = after.error.is_none() && before.has_step_led_only_by(leaves);
-    (before.may_need(leaves_without_replica) || loses_leaders).then_some(Problem::Unconfirmed)
+    (before.may_need(never_starts) || loses_leaders).then_some(Problem::Unconfirmed)
 }
 
 /// Checks whether the keyspace keeps its quorums: first with all remaining nodes up, then with those that vote now.

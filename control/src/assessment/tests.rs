@@ -836,7 +836,9 @@ fn a_running_node_is_kept_although_its_next_replica_would_not_complete_a_quorum(
             .after(replace(3))
     };
     assert!(cluster().down(4).down(5).is_unconfirmed(remove(3)));
+    assert!(cluster().down(4).down(5).is_unconfirmed(replace(3)));
     assert!(!cluster().is_unconfirmed(remove(3)));
+    assert!(!cluster().is_unconfirmed(replace(3)));
 }
 
 #[test]
@@ -858,6 +860,13 @@ fn a_missing_leader_does_not_hide_that_a_pending_step_loses_its_quorum() {
     let cluster = cluster.after(set_role(2, Role::Voter));
     assert_eq!(cluster.risks(replace(2)), "orders no-quorum");
     assert_eq!(cluster.leaderless().risks(replace(2)), "orders no-quorum");
+}
+
+#[test]
+fn a_replacement_waits_for_a_restarting_voter_although_a_step_is_pending() {
+    let cluster = Cluster::new("aaabbcc").with_orders("a");
+    let cluster = cluster.after(update(1, |member| member.zone = "x".to_owned()));
+    assert_eq!(cluster.down(3).risks(replace(2)), "orders behind");
 }
 
 #[test]

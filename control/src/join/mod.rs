@@ -118,9 +118,11 @@ impl JoinError {
     fn of(refusal: Refusal, view: &ClusterView, node: NodeId) -> JoinError {
         let problems = || refusal.findings.iter().map(|finding| &finding.problem);
         let logs = || refusal.findings.iter().filter_map(|finding| view.log(&finding.log));
-        let had_vote = logs()
-            .flat_map(|log| &log.configurations)
-            .any(|known| known.member(node).is_some_and(|member| member.role.votes()));
+        // A keyspace may have promoted its learner without this node's knowledge.
+        let may_have_voted = logs().any(|log| {
+            let mut entries = log.configurations.iter().filter_map(|known| known.member(node));
+            entries.any(|member| member.role.votes() || log.row.is_some())
+        });
         if problems().any(|problem| matches!(problem, Problem::StillRunning(_))) {
             JoinError::StillRunning(node)
         } else if problems()
@@ -129,7 +131,7 @@ impl JoinError {
             JoinError::DiskNeededToUndelete(refusal)
         } else if logs().all(LogView::is_deleted) {
             JoinError::DiskMayBeNeededToUndelete(refusal)
-        } else if had_vote {
+        } else if may_have_voted {
             JoinError::DiskNeeded(refusal, node)
         } else {
             JoinError::NoQuorum(refusal)

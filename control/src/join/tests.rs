@@ -90,6 +90,7 @@ fn a_keyspace_without_a_leader_keeps_out_only_its_members() {
     // Node 4 is a learner, whose promotion the last leader may have proposed.
     for node in [1, 4] {
         assert_outcome(join(&view, node), Some("no leader of orders"));
+        assert_outcome(join(&view, node), Some("synod member replace"));
     }
     for node in [5, 7] {
         assert_outcome(join(&view, node), None);
