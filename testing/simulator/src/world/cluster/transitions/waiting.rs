@@ -117,8 +117,10 @@ impl Cluster {
             return Ok(());
         };
         let term = process.lessor.term();
+        // A leader that resigns, for example because its disk is full, reports no event that clears `leads`.
+        let has_resigned = || process.replica.status().standing != ReplicaRole::Leading;
         ensure!(
-            process.leads.is_none_or(|ballot| ballot >= term),
+            process.leads.is_none_or(|ballot| ballot >= term || has_resigned()),
             Liveness,
             "{host} keeps leading below the lease term {term}, so it can neither renew nor expire leases"
         );
