@@ -120,6 +120,12 @@ impl MultiLogCluster {
         executor.controller.blocker().filter(|_| executor.boot == own.boot)
     }
 
+    /// Returns whether the controller of a log on `host` has begun a change for its goal, which is not chosen yet.
+    pub(super) fn is_changing_for_goal(&self, log: usize, host: NodeIndex) -> bool {
+        let executor = self.machines[host.index()].executors[log].as_ref();
+        executor.is_some_and(|executor| executor.controller.is_changing_for_goal())
+    }
+
     fn step_log_controller(
         &mut self,
         log: usize,

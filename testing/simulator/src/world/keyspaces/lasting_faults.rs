@@ -24,9 +24,12 @@ impl MultiLogCluster {
         // Few machines could fail if all logs had to keep their quorums.
         let mut logs = served.to_vec();
         logs.retain(|log| *log == DEFAULT_LOG || self.plan.driver.fails_links || self.random.chance(600));
-        // E11 assumes that no fault interrupts a transfer.
-        let resting_leader = |log: &usize| self.leader(*log).filter(|(_, own)| own.status.handing_over.is_none());
-        let leaders = Vec::from_iter(logs.iter().filter_map(resting_leader).map(|(host, _)| host));
+        // E11 and M10 assume that no fault interrupts a transfer, or a change that has passed its vote check.
+        let resting_leader = |log: &usize| {
+            let (host, own) = self.leader(*log)?;
+            (own.status.handing_over.is_none() && !self.is_changing_for_goal(*log, host)).then_some(host)
+        };
+        let leaders = Vec::from_iter(logs.iter().filter_map(resting_leader));
         if leaders.len() < logs.len() || !self.operations.is_empty() {
             return Ok(());
         }
