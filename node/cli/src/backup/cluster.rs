@@ -14,19 +14,32 @@ use super::origin;
 use super::placement::{DestinationState, resolve_unplaced};
 use super::point::target_at_end;
 use super::restore::{RestoreArgs, rebuild, restored_json};
+use super::revisions::RestorePoint;
 use super::source::choices;
 use crate::keyspace::PlacementChoice;
 use crate::output::{print_step, print_step_with};
-use crate::restore::{RestorePolicy, check_restore, placement_of, send_restore};
+use crate::restore::{RestorePolicy, check_restore, fetch_tombstone, placement_of, send_restore};
 use crate::work_directory::work_directory;
 
 /// A keyspace whose state is in a file.
 struct RebuiltKeyspace {
     name: String,
+    history: History,
     file: PathBuf,
     restored: RestoredKeyspace,
     /// The placement in the archived catalogue, which the keyspace's own log may not have adopted yet.
     placement: Option<PlacementChoice>,
+}
+
+impl RebuiltKeyspace {
+    fn point<'a>(&'a self, live: &'a LiveCluster<'_>, reader: &'a ArchiveReader) -> RestorePoint<'a> {
+        RestorePoint {
+            live,
+            reader,
+            history: &self.history,
+            revision: self.restored.summary.revision,
+        }
+    }
 }
 
 pub(super) fn restore(args: &RestoreArgs, live: &LiveCluster<'_>, reader: &ArchiveReader) -> Result<()> {
@@ -60,7 +73,11 @@ pub(super) fn restore(args: &RestoreArgs, live: &LiveCluster<'_>, reader: &Archi
             archived => args.placement.resolve(&args.admin, name, archived),
         };
         let placement = placement.with_context(|| skip_advice(name))?;
-        let steps = check_restore(&args.admin, name, &one.file, args.bump.amount()?, placement.regions())?;
+        let tombstone = fetch_tombstone(&args.admin.nodes, name)?;
+        let bump = one
+            .point(live, reader)
+            .plan_bump(name, &tombstone, args.bump.amount()?)?;
+        let steps = check_restore(&args.admin, name, &one.file, bump, placement.regions())?;
         let state = args.placement.check_keyspace(&args.admin, &one.name, Some(&steps))?;
         checked.push((one, state, steps, placement));
     }
@@ -112,6 +129,7 @@ fn write_files(
     }
     for one in rebuilt {
         std::fs::rename(&one.file, place(&one.name)).with_context(named)?;
+        one.point(live, reader).warn_of_later_history();
         print_restored(&one, &place(&one.name).display().to_string());
     }
     std::fs::File::open(dir)
@@ -164,6 +182,7 @@ fn rebuild_all(
         origin::check(&args.source, live, reader, history, restored.summary.revision)?;
         anyhow::Ok(RebuiltKeyspace {
             name,
+            history: history.clone(),
             file,
             restored,
             placement: None,

@@ -16,6 +16,7 @@ mod placement;
 mod point;
 mod progress;
 mod restore;
+mod revisions;
 mod rollback;
 mod source;
 mod verify;

@@ -10,21 +10,20 @@ use settings::keyspace::DEFAULT;
 use status::PlacementStatus;
 
 use super::command_line::PrintedCommand;
-use super::final_upload::{self, last_archived_revision};
+use super::final_upload;
 use super::live::LiveCluster;
 use super::node_backup::{NodeBackup, hex};
 use super::origin;
 use super::placement::{DestinationState, RestorePlacement, not_empty};
 use super::point::PointArgs;
 use super::progress::ProgressDisplay;
+use super::revisions::RestorePoint;
 use super::source::{SourceArgs, choices};
 use crate::backup_summary::{format_summary, summary_json};
 use crate::keyspace::backup_text;
 use crate::keyspace_client::AdminTarget;
 use crate::output::print_result;
-use crate::restore::{
-    RestorePolicy, RevisionBump, check_restore, fetch_tombstone, placement_of, protect_revisions, send_restore,
-};
+use crate::restore::{RestorePolicy, RevisionBump, check_restore, fetch_tombstone, placement_of, send_restore};
 use crate::work_directory::work_directory;
 
 #[derive(Debug, Args)]
@@ -138,12 +137,24 @@ impl RestoreArgs {
         }
         let restored = match (&self.keyspace, &self.to) {
             (Some(new), _) => self.restore_into(new, bump, &live, &reader, history)?,
-            (None, file) => self.rebuild(
-                &live,
-                &reader,
-                history,
-                file.as_deref().context("give --keyspace or --to")?,
-            )?,
+            (None, file) => {
+                let (live, reader) = (&live, &reader);
+                let restored = self.rebuild(
+                    live,
+                    reader,
+                    history,
+                    file.as_deref().context("give --keyspace or --to")?,
+                )?;
+                let revision = restored.summary.revision;
+                RestorePoint {
+                    live,
+                    reader,
+                    history,
+                    revision,
+                }
+                .warn_of_later_history();
+                restored
+            }
         };
         let text = format!("time        {}\n{}", restored.time, format_summary(&restored.summary));
         print_result(text, restored_json(name, &restored));
@@ -230,12 +241,14 @@ impl RestoreArgs {
         };
         let placement = self.placement.resolve(&self.admin, name, inherited)?;
         self.placement.check_home(&placement)?;
-        let (is_own, mut served) = (id.keyspace == name, tombstone.revision);
-        if is_own && live.owns(id) {
-            // An older version may have deleted the keyspace without a tombstone.
-            served = served.max(last_archived_revision(reader, history)?);
-        }
-        let bump = protect_revisions(name, served, restored.summary.revision, bump, is_own);
+        let revision = restored.summary.revision;
+        let point = RestorePoint {
+            live,
+            reader,
+            history,
+            revision,
+        };
+        let bump = point.plan_bump(name, &tombstone, bump)?;
         let steps = check_restore(&self.admin, name, &file, bump, placement.regions())?;
         let policy = RestorePolicy::plan(&self.admin, name, &steps, self.shared_ca)?;
         let state = self.placement.check_keyspace(&self.admin, name, Some(&steps))?;

@@ -19,15 +19,24 @@ pub(crate) fn fetch_tombstone(nodes: &Endpoints, name: &str) -> Result<KeyspaceT
     }
 }
 
-/// Returns the bump for a backup with `revision`, if the name has served revisions up to `served`. The `requested` bump
-/// is raised only for a backup of that name (`is_own`), because other data has other clients.
+/// Returns the highest revision that the keyspaces of `tombstone` may have served, given a backup of the log `log`.
+pub(crate) fn served_revision(tombstone: &KeyspaceTombstone, log: u64, revision: i64) -> i64 {
+    // A deletion without a quorum records an estimate, which such a backup proves wrong.
+    if tombstone.ids.contains(&log) && revision > tombstone.revision {
+        return revision.saturating_add(KeyspaceTombstone::UNSEEN_REVISIONS);
+    }
+    tombstone.revision
+}
+
+/// Returns the bump for a backup with `revision`, if the name has served revisions up to `served`. The backup of another
+/// name (not `is_own`) may have other clients, so it keeps its revisions unless a bump is `requested`.
 pub(crate) fn protect_revisions(name: &str, served: i64, revision: i64, requested: u64, is_own: bool) -> u64 {
     let needed = needed_bump(served, revision, requested);
     if needed == requested {
         return requested;
     }
     let reason = format!("an earlier keyspace named {name} may have served revisions up to {served}");
-    if is_own {
+    if is_own || requested > 0 {
         eprintln!("{reason}, so the revision is raised by {needed} and marked as compacted");
         return needed;
     }
@@ -48,9 +57,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_outdated_backup_of_the_same_name_is_raised() {
+    fn an_outdated_backup_is_raised_if_it_has_the_same_name_or_a_bump() {
         let bump = |revision, requested, is_own| protect_revisions("orders", 10, revision, requested, is_own);
         assert_eq!([bump(4, 0, true), bump(4, 3, true), bump(4, 100, true)], [8, 8, 100]);
-        assert_eq!([bump(10, 0, true), bump(4, 0, false)], [0, 0]);
+        assert_eq!([bump(10, 0, true), bump(4, 0, false), bump(4, 3, false)], [0, 0, 8]);
+    }
+
+    #[test]
+    fn a_backup_beyond_its_tombstone_disproves_the_recorded_revision() {
+        let mut tombstone = KeyspaceTombstone::default();
+        (tombstone.ids, tombstone.revision) = (vec![7], 1_000_000_000);
+        assert_eq!(served_revision(&tombstone, 7, 1_000_000_000), 1_000_000_000);
+        assert_eq!(served_revision(&tombstone, 7, 1_000_000_005), 1_001_000_000_005);
+        assert_eq!(served_revision(&tombstone, 8, 1_000_000_005), 1_000_000_000);
     }
 }

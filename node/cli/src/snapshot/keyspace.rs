@@ -13,6 +13,7 @@ use crate::keyspace::{KeyspaceSpec, PlacementOptions};
 use crate::keyspace_client::AdminTarget;
 use crate::restore::{
     RestorePolicy, check_restore, fetch_tombstone, inherit_placement, placement_of, protect_revisions, send_restore,
+    served_revision,
 };
 use crate::risk::RiskKind;
 
@@ -45,7 +46,8 @@ impl RestoreTarget {
         let mut steps = check_restore(&self.admin, name, file, bump, wanted.placement.regions())?;
         let (tombstone, saved) = (fetch_tombstone(&self.admin.nodes, name)?, steps.file_summary());
         let is_own = tombstone.ids.contains(&saved.cluster_id);
-        let raised = protect_revisions(name, tombstone.revision, saved.revision, bump, is_own);
+        let served = served_revision(&tombstone, saved.cluster_id, saved.revision);
+        let raised = protect_revisions(name, served, saved.revision, bump, is_own);
         if let Some(earlier) = tombstone.placement.as_ref().and_then(placement_of)
             && self.admin.nodes().find(name).is_none()
             && (is_own || wanted.placement.regions.is_none())

@@ -38,6 +38,12 @@ pub struct KeyspaceTombstone {
     slot: u64,
 }
 
+impl KeyspaceTombstone {
+    /// More revisions than a keyspace can have served beyond a known one, if its log was not sealed. Each recovery and
+    /// each restore may have added billions without the knowledge of `default`.
+    pub const UNSEEN_REVISIONS: i64 = 1_000_000_000_000;
+}
+
 /// Replaces [`KeyspaceChange::Delete`] and [`KeyspaceChange::Purge`] once every member reads command format 7.
 ///
 /// The order of the variants is part of the encoding.

@@ -15,7 +15,7 @@ use engine::requests::RequestHandle;
 use quorum::resilience::{DurabilityHazard, FailureDomain};
 use settings::keyspace::DEFAULT;
 use status::NodeStatus;
-use storage::machine::{Command, DeletionCommand, Keyspace, KeyspaceChange};
+use storage::machine::{Command, DeletionCommand, Keyspace, KeyspaceChange, KeyspaceTombstone};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
@@ -23,9 +23,6 @@ use super::error::lacks_quorum;
 use super::home::members_of;
 use super::{KeyspaceAdmin, KeyspaceError, catalogue_entry};
 use crate::admin::rollback;
-
-/// More revisions than the members of an unsealed keyspace can have served without this node's knowledge.
-const UNSEEN_REVISIONS: i64 = 1_000_000_000;
 
 /// How long a deletion waits for the first base snapshot. The command's own timeout is 30 seconds.
 const FIRST_BASE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -70,7 +67,7 @@ impl KeyspaceAdmin {
                     .map_err(KeyspaceError::temporary)?;
                 let seen = self.log_of(row).map_or(0, |log| log.status().revision);
                 let seen = seen.max(earlier.map_or(0, |earlier| earlier.revision));
-                (seen.saturating_add(UNSEEN_REVISIONS), Some(warning))
+                (seen.saturating_add(KeyspaceTombstone::UNSEEN_REVISIONS), Some(warning))
             }
         };
         let (number, at) = (row.number, unix_time().as_secs());

@@ -1,0 +1,121 @@
+//! Keeps a restore from using revisions again that a tombstone or the archive shows to have been served.
+
+use anyhow::Result;
+use archive::{ArchiveReader, History};
+use storage::machine::{KeyspaceTombstone, RecoveryCommand};
+
+use super::final_upload::last_archived_revision;
+use super::live::LiveCluster;
+use crate::restore::{protect_revisions, served_revision};
+
+/// The most that one recovery adds to the revision: before its uncertain writes (R20), and after them (R17).
+const RECOVERY_JUMP: i64 = 2 * RecoveryCommand::REVISION_JUMP as i64;
+
+/// A point in an archive that is being restored.
+pub(super) struct RestorePoint<'a> {
+    pub(super) live: &'a LiveCluster<'a>,
+    pub(super) reader: &'a ArchiveReader,
+    pub(super) history: &'a History,
+    pub(super) revision: i64,
+}
+
+impl RestorePoint<'_> {
+    /// Returns the bump, at least the `requested` one, for a restore into the keyspace `name` with this `tombstone`.
+    pub(super) fn plan_bump(&self, name: &str, tombstone: &KeyspaceTombstone, requested: u64) -> Result<u64> {
+        let id = self.history.id();
+        let (is_own, mut bump) = (id.keyspace == name, requested);
+        let mut served = served_revision(tombstone, id.id, self.revision);
+        if is_own {
+            let end = last_archived_revision(self.reader, self.history)?;
+            served = served.max(served_revision(tombstone, id.id, end));
+            if self.live.owns(id) {
+                // An older version may have deleted the keyspace without a tombstone.
+                served = served.max(end);
+            }
+            // The tombstone covers the running cluster, whose archive includes an earlier run of this restore.
+            let is_foreign = |other: &History| !self.live.owns(other.id());
+            if requested == 0 {
+                self.warn_if_above(end.max(served), self.newest_elsewhere(is_foreign));
+            } else {
+                let archived = end.max(self.newest_elsewhere(is_foreign)?);
+                bump = multiply_bump(requested, archived.saturating_sub(self.revision));
+                if bump != requested {
+                    eprintln!("{name} has reached revision {archived} in the archive, so the bump is raised to {bump}");
+                }
+            }
+        }
+        Ok(protect_revisions(name, served, self.revision, bump, is_own))
+    }
+
+    /// Warns if another history has later revisions, because the restore of a file cannot know that.
+    pub(super) fn warn_of_later_history(&self) {
+        self.warn_if_above(self.revision, self.newest_elsewhere(|_| true));
+    }
+
+    fn warn_if_above(&self, limit: i64, newest: Result<i64>) {
+        match newest {
+            Ok(newest) if newest > limit => eprintln!(
+                "warning: another history of {} has reached revision {newest}. Its clients need a restore with \
+                 --bump-revision {} --mark-compacted",
+                self.history.id().keyspace,
+                multiply_bump(RecoveryCommand::REVISION_JUMP.into(), newest - self.revision)
+            ),
+            Ok(_) => {}
+            Err(error) => eprintln!("warning: cannot check whether another history has later revisions: {error:#}"),
+        }
+    }
+
+    /// Returns the highest revision of the other selected histories with this keyspace's name. The cluster's name does
+    /// not matter, because a restored cluster may have another one.
+    fn newest_elsewhere(&self, is_selected: impl Fn(&History) -> bool) -> Result<i64> {
+        let (reader, id) = (self.reader, self.history.id());
+        let (mut newest, mut unarchived_recoveries) = (0, 0);
+        for other in reader.histories()? {
+            if other.id().keyspace != id.keyspace || other.id() == id || !is_selected(&other) {
+                continue;
+            }
+            let end = last_archived_revision(reader, &other)?;
+            newest = newest.max(end);
+            // A recovered cluster serves clients before it has uploaded its first base snapshot.
+            if end == 0
+                && reader
+                    .block_on(History::find_replaced(&[self.history.clone(), other]))?
+                    .contains(&id.cluster_id)
+            {
+                newest = newest.max(last_archived_revision(reader, self.history)?);
+                unarchived_recoveries += 1;
+            }
+        }
+        Ok(newest.saturating_add(unarchived_recoveries * RECOVERY_JUMP))
+    }
+}
+
+/// Returns the lowest multiple of `bump` that passes `distance` revisions by half of `bump`, which covers writes that were
+/// not archived. A sum would change while the archive grows, and an interrupted restore resumes only with the same bump.
+fn multiply_bump(bump: u64, distance: i64) -> u64 {
+    if bump == 0 || distance <= 0 {
+        return bump;
+    }
+    // A watch resumes one revision after the last that it has seen, and must find that one compacted.
+    let needed = distance.unsigned_abs() + (bump / 2).max(2);
+    needed.div_ceil(bump).saturating_mul(bump)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bump_is_multiplied_until_half_of_it_is_left() {
+        let bumps = [-5, 0, 500, 501, 999, 1000, 1500, 2040].map(|distance| multiply_bump(1000, distance));
+        assert_eq!(bumps, [1000, 1000, 1000, 2000, 2000, 2000, 2000, 3000]);
+        assert_eq!(
+            [
+                multiply_bump(0, 7),
+                multiply_bump(1, 7),
+                multiply_bump(u64::MAX, i64::MAX)
+            ],
+            [0, 9, u64::MAX]
+        );
+    }
+}
