@@ -3,25 +3,60 @@
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use chrono::{DateTime, Datelike, NaiveDateTime};
 use serde::{Serialize, Serializer};
 use settings::parse_duration;
 use thiserror::Error;
+use time::format_description::BorrowedFormatItem;
+use time::macros::format_description;
+use time::parsing::Parsed;
+use time::{OffsetDateTime, PrimitiveDateTime};
 
-/// The forms of a date and time that are followed by a zone. Each comes before the forms that are its prefixes.
-const LOCAL_FORMATS: [&str; 6] = [
-    "%Y-%m-%dt%H:%M:%S%.f",
-    "%Y-%m-%d %H:%M:%S%.f",
-    "%Y-%m-%dt%H:%M",
-    "%Y-%m-%d %H:%M",
-    "%Y%m%dt%H%M%S%.f",
-    "%a, %d %b %Y %H:%M:%S",
+type Format = &'static [BorrowedFormatItem<'static>];
+
+/// A time of day, in which leading zeros and the seconds are optional.
+const CLOCK: Format = format_description!(
+    version = 2,
+    "[hour padding:none]:[minute padding:none][optional [:[second padding:none][optional [.[subsecond]]]]]"
+);
+const WEEKDAY: Format = format_description!("[weekday repr:short case_sensitive:false]");
+const MONTH_AND_DAY: Format = format_description!(" [month repr:short case_sensitive:false] [day padding:none] ");
+
+/// The forms of a date and time that are followed by a zone, each as a sequence of parts.
+const LOCAL_FORMATS: [&[Format]; 3] = [
+    &[
+        format_description!(
+            version = 2,
+            "[year]-[month padding:none]-[day padding:none][optional [t]][optional [ ]]"
+        ),
+        CLOCK,
+    ],
+    &[format_description!(
+        version = 2,
+        "[year][month][day]t[hour][minute][second][optional [.[subsecond]]]"
+    )],
+    &[
+        WEEKDAY,
+        format_description!(", [day padding:none] [month repr:short case_sensitive:false] [year] "),
+        CLOCK,
+    ],
 ];
 
 /// The output of `date -u` in the locales `C` and `en_US`.
-const DATE_COMMAND_FORMATS: [&str; 2] = ["%a %b %e %H:%M:%S utc %Y", "%a %b %e %I:%M:%S %p utc %Y"];
+const DATE_COMMAND_FORMATS: [&[Format]; 2] = [
+    &[WEEKDAY, MONTH_AND_DAY, CLOCK, format_description!(" utc [year]")],
+    &[
+        WEEKDAY,
+        MONTH_AND_DAY,
+        format_description!("[hour repr:12 padding:none]:[minute]:[second] [period case:lower] utc [year]"),
+    ],
+];
 
-const COMPACT_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
+const COMPACT_FORMAT: Format = format_description!(
+    version = 2,
+    "[year][month][day]T[hour][minute][second][optional [.[subsecond digits:3]]]Z"
+);
+const DISPLAY_FORMAT: Format =
+    format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
 
 /// Milliseconds since 1970 in UTC.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,8 +131,7 @@ impl Timestamp {
 
     /// Parses the result of [`Timestamp::compact`].
     pub(crate) fn from_compact(text: &str) -> Option<Timestamp> {
-        let time = NaiveDateTime::parse_from_str(text, COMPACT_FORMAT).ok()?;
-        Some(Timestamp(time.and_utc().timestamp_millis()))
+        parse_whole(text, &[COMPACT_FORMAT]).map(Timestamp)
     }
 }
 
@@ -131,21 +165,40 @@ fn parse_local_time(text: &str) -> Option<(i64, String)> {
     let stem = [".snap", ".seg"]
         .into_iter()
         .find_map(|suffix| text.strip_suffix(suffix));
-    let mut text = stem.and_then(|stem| stem.rsplit('-').next()).unwrap_or(text).to_owned();
+    let text = stem.and_then(|stem| stem.rsplit('-').next()).unwrap_or(text);
+    let mut text = Vec::from_iter(text.split_whitespace()).join(" ");
     if text.starts_with(|c: char| c.is_ascii_digit()) {
         // `date -Ins` writes a decimal comma.
         text = text.replace(',', ".");
     }
-    let parse = |format| NaiveDateTime::parse_and_remainder(&text, format).ok();
-    let parse_whole = |format| NaiveDateTime::parse_from_str(&text, format).ok();
-    let (time, zone) = match DATE_COMMAND_FORMATS.into_iter().find_map(parse_whole) {
+    let (time, zone) = match DATE_COMMAND_FORMATS
+        .into_iter()
+        .find_map(|format| parse_whole(&text, format))
+    {
         Some(time) => (time, "utc"),
-        None => LOCAL_FORMATS.into_iter().find_map(parse)?,
+        None => LOCAL_FORMATS
+            .into_iter()
+            .find_map(|format| parse_prefix(&text, format))?,
     };
-    // In `10-11-12`, any part could be the year.
-    let has_full_year =
-        (1000..=9999).contains(&time.year()) || text.starts_with(&format!("{:04}-", time.year().clamp(0, 999)));
-    has_full_year.then(|| (time.and_utc().timestamp_millis(), zone.trim().to_owned()))
+    Some((time, zone.trim().to_owned()))
+}
+
+fn parse_whole(text: &str, parts: &[Format]) -> Option<i64> {
+    parse_prefix(text, parts).and_then(|(time, rest)| rest.is_empty().then_some(time))
+}
+
+/// Parses the beginning of `text` as milliseconds since 1970, and also returns the rest.
+fn parse_prefix<'t>(text: &'t str, parts: &[Format]) -> Option<(i64, &'t str)> {
+    let mut parsed = Parsed::new();
+    let rest = parts
+        .iter()
+        .try_fold(text.as_bytes(), |rest, part| parsed.parse_items(rest, part).ok())?;
+    // The seconds are added separately, because the library rejects a leap second.
+    let second = i64::from(parsed.second().unwrap_or_default());
+    let time = PrimitiveDateTime::try_from(parsed.with_second(0)?).ok()?.assume_utc();
+    let has_right_weekday = parsed.weekday().is_none_or(|weekday| weekday == time.weekday());
+    let milliseconds = (time.unix_timestamp() + second) * 1000 + i64::from(time.millisecond());
+    has_right_weekday.then_some((milliseconds, str::from_utf8(rest).ok()?))
 }
 
 /// Returns the offset in Go's `+0100 cet m=+0.25`, where the zone's name and a monotonic clock follow it.
@@ -183,8 +236,9 @@ impl From<SystemTime> for Timestamp {
 /// Writes RFC 3339, such as `2026-12-26T10:15:00.000Z`.
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let time = DateTime::from_timestamp_millis(self.0).unwrap_or_default();
-        write!(f, "{}", time.format("%Y-%m-%dT%H:%M:%S%.3fZ"))
+        let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(self.0) * 1_000_000);
+        let text = time.unwrap_or(OffsetDateTime::UNIX_EPOCH).format(DISPLAY_FORMAT);
+        f.write_str(&text.map_err(|_| fmt::Error)?)
     }
 }
 
@@ -224,6 +278,8 @@ mod tests {
             "2026-12-26 10:15:00 +0000 UTC",
             "2026-12-26 13:15:00 +0300 +03",
             "2026-12-26 04:15:00.000000001 -0600 CST m=+0.000012345",
+            "Sat Dec  26 10:15:00 UTC 2026",
+            "2026-12-26 10:14:60Z",
             "1798280100",
             "@1798280100",
             "1798280100000",
