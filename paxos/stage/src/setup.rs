@@ -19,7 +19,7 @@ pub struct ClusterSetup {
     pub seed: u64,
     /// Whether timeouts are disabled, so that a scenario needs only the commands that lead to its violation.
     pub(crate) untimed: bool,
-    /// Whether new leaders follow L13. Its no-ops would hide what most scripts show.
+    /// Whether new leaders follow L13, as in the product. A test opts out if the no-ops would hide what it shows.
     pub(crate) closes_old_window: bool,
     max_log_slots: u64,
     page_bytes: usize,
@@ -64,7 +64,7 @@ impl FromStr for ClusterSetup {
     fn from_str(text: &str) -> Result<ClusterSetup, ParseError> {
         let mut words: Vec<&str> = text.split_whitespace().collect();
         let untimed = words.pop_if(|last| *last == "untimed").is_some();
-        let closes_old_window = words.pop_if(|last| *last == "closing").is_some();
+        let closes_old_window = words.pop_if(|last| *last == "without-L13").is_none();
         let mut option = |name: &str, usual: u32| match words.windows(2).position(|pair| pair[0] == name) {
             Some(at) => number(words.drain(at..at + 2).as_slice()[1]),
             None => Ok(usual),

@@ -18,7 +18,7 @@ fn applies_old(transcript: &str) -> bool {
 #[test]
 fn a_write_that_an_election_missed_does_not_return_at_the_failback() {
     for mutant in [Mutant::OldWindowOpen, Mutant::OldWindowShort] {
-        check("3 majority alpha 4 closing", mutant, |cluster| {
+        check("3 majority alpha 4", mutant, |cluster| {
             split(cluster, &[1], &[2, 3]);
             play(cluster, "propose 1 a; propose 1 b; propose 1 c; propose 1 old; crash 1");
             play(cluster, "elect 2; read 2; deliver; restart 1");
@@ -29,7 +29,7 @@ fn a_write_that_an_election_missed_does_not_return_at_the_failback() {
 
 #[test]
 fn a_change_that_an_election_missed_does_not_return_either() {
-    check("3 majority alpha 4 closing", Mutant::OldWindowOpen, |cluster| {
+    check("3 majority alpha 4", Mutant::OldWindowOpen, |cluster| {
         split(cluster, &[1], &[2, 3]);
         play(
             cluster,
@@ -42,7 +42,7 @@ fn a_change_that_an_election_missed_does_not_return_either() {
 
 #[test]
 fn a_deposed_leader_that_learns_the_new_no_ops_proposes_no_command() {
-    check("3 majority alpha 2 closing", Mutant::WindowFollowsLearned, |cluster| {
+    check("3 majority alpha 2", Mutant::WindowFollowsLearned, |cluster| {
         play(cluster, "flush 1; crash 1; restart 1");
         for (candidate, peer) in [(2, 3), (3, 1)] {
             play(cluster, &format!("silence {peer} 2s; campaign {candidate}"));

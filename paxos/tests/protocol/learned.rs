@@ -32,7 +32,7 @@ fn send_chosen(cluster: &mut Cluster, from: u64, to: u64, slot: Slot, value: Val
 
 #[test]
 fn a_leader_steps_down_if_it_has_learned_a_conflicting_value() {
-    let mut cluster = Cluster::new("3 majority".parse().expect("a cluster"));
+    let mut cluster = Cluster::new("3 majority without-L13".parse().expect("a cluster"));
     play(&mut cluster, &["elect 1", "propose 1 x", "drop *->*"]);
     send_chosen(&mut cluster, 2, 1, Slot(2), Value::Noop);
     play(&mut cluster, &["propose 1 y"]);
@@ -44,7 +44,7 @@ fn a_leader_steps_down_if_it_has_learned_a_conflicting_value() {
 
 #[test]
 fn a_leader_proposes_what_it_has_learned_if_phase_1_bound_the_slot_to_it() {
-    let mut cluster = Cluster::new("3 majority".parse().expect("a cluster"));
+    let mut cluster = Cluster::new("3 majority without-L13".parse().expect("a cluster"));
     play(&mut cluster, &["elect 2", "propose 2 x", "propose 2 y"]);
     // Node 3 votes for both, and its votes are lost.
     play(&mut cluster, &["deliver 2->3", "drop *->*", "crash 2"]);

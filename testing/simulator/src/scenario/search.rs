@@ -236,7 +236,9 @@ mod tests {
     fn a_search_finds_a_minimal_scenario() {
         let (mutant, property) = (Mutant::ReadLocally, Property::RealTime);
         let hunt = ScenarioSearch {
-            scenario: "> cluster 3 majority untimed".parse().expect("a valid scenario"),
+            scenario: "> cluster 3 majority without-L13 untimed"
+                .parse()
+                .expect("a valid scenario"),
             weights: EventWeights {
                 read: 15,
                 ..EventWeights::COMPETING_CANDIDATES
