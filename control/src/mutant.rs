@@ -99,6 +99,8 @@ paxos::mutants! {
     RecoveryUnfenced = "recovery-unfenced", "R14";
     /// A repeated recovery does not inherit the possible loss of an unfinished one.
     RecoveryForgetsLoss = "recovery-forgets-loss", "R15";
+    /// A recovery does not report the possible loss of a finished one.
+    RecoveryHidesLoss = "recovery-hides-loss", "R15";
     /// A survivor that restarts during a recovery runs the sealed logs.
     RecoverySealVolatile = "recovery-seal-volatile", "R16";
     /// A recovery releases the logs when only one survivor has their new entries.
@@ -107,4 +109,16 @@ paxos::mutants! {
     RecoveryIgnoresLeases = "recovery-ignores-leases", "R16";
     /// Revisions do not jump after a recovery that may lose writes.
     RecoveryKeepsRevision = "recovery-keeps-revision", "R17";
+    /// A recovery ignores a lost node that responds from another generation.
+    RecoveryIgnoresReturned = "recovery-ignores-returned", "R18";
+    /// A recovery merges disks that an earlier one has separated.
+    RecoveryMixesHistories = "recovery-mixes-histories", "R19";
+    /// A recovery takes the absence of a vote on an excluded disk as evidence.
+    RecoveryTrustsExcluded = "recovery-trusts-excluded", "R19";
+    /// A recovery takes the absence of a vote on an empty disk as evidence.
+    RecoveryTrustsEmpty = "recovery-trusts-empty", "R19";
+    /// A log counts as unaffected although its survivors have voted for a configuration in which they lack a quorum.
+    RecoveryIgnoresPending = "recovery-ignores-pending", "R19";
+    /// A recovery applies uncertain votes before the revision jumps.
+    RecoveryReusesRevisions = "recovery-reuses-revisions", "R20";
 }

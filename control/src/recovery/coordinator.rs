@@ -2,7 +2,7 @@
 //!
 //! | round | each survivor | after a failure |
 //! |---|---|---|
-//! | survey | reports | nothing has changed |
+//! | survey | probes the lost nodes (R18), and reports | nothing has changed |
 //! | seal | stops the broken logs, and reports again (R13) | the logs run again |
 //! | fence | stores the record, and disconnects the lost nodes (R14) | another attempt is needed |
 //! | install | writes the planned entries, once all leases have expired (R16) | another attempt is needed (R15) |
@@ -20,7 +20,7 @@ use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::error::RecoveryError;
-use super::plan::Installation;
+use super::installation::Installation;
 use super::record::{RecoveryPhase, RecoveryRecord, RecoveryRisk};
 use super::report::NodeReport;
 use super::survey::{KeyspaceOutcome, Survey};
@@ -145,11 +145,13 @@ impl Coordinator {
                     (Stage::Sealing { logs, predecessor }, step)
                 }
             }
-            Stage::Sealing { logs, predecessor } => {
+            Stage::Sealing { mut logs, predecessor } => {
                 let survey = Survey::new(cluster_id, reports, lost)?;
                 if survey.latest.map(RecoveryRecord::id) != predecessor {
                     return Err(RecoveryError::Concurrent);
                 }
+                // Running replicas report at different times, so one may have looked outdated (R19).
+                logs.retain(|log| survey.cannot_restart(*log));
                 let lease = survey.summaries().map(|replica| replica.lease).max();
                 self.stage = Stage::Executing(self.steps(self.plan(&survey, &logs)?, lease.unwrap_or_default()));
                 return self.advance(reports);

@@ -10,6 +10,20 @@ pub enum RecoveryError {
     /// A node that was named as lost is running.
     #[error("{0} is named as lost, but it responds. Stop it, or remove it from --lost")]
     LostNodeResponds(String),
+    /// Such a node is running while an earlier attempt is unfinished.
+    #[error(
+        "{0} is named as lost, but it responds, and may have acknowledged writes since the unfinished attempt. Run `synod \
+         status` there. If writes work, keep that side, and replace the disks of the nodes that show the unfinished recovery \
+         (`synod member replace`). Otherwise stop the lost nodes, and repeat the command"
+    )]
+    LostNodeReturned(String),
+    /// A fenced node shows that a recovery has excluded the survivors too.
+    #[error(
+        "{0} was fenced by a recovery in which these nodes did not take part, so they may lack all writes since then. Start \
+         the nodes that did, or restore their backup. As a last resort, give that node's directory fenced/ID and these \
+         disks to `synod recover --unsafe`"
+    )]
+    SurvivorsExcluded(String),
     /// The coordinator's list of members was outdated.
     #[error(
         "{0} is a member that this node does not know yet. Use another node (--endpoints), or add its number to --lost"
@@ -24,7 +38,10 @@ pub enum RecoveryError {
     #[error("another recovery is in progress: repeat the command when it has ended")]
     Concurrent,
     /// Nothing can be recovered without the catalogue.
-    #[error("no survivor has a complete copy of the keyspace default: restore the cluster from a backup")]
+    #[error(
+        "no survivor has a complete copy of the keyspace default. If their data directories are empty, check that their volumes \
+         are mounted. Otherwise restore the cluster from a backup"
+    )]
     NoDefault,
     /// A journal is corrupt.
     #[error(

@@ -6,27 +6,13 @@
 
 use std::slice;
 
-use paxos::{Configurations, JournalEntry, MemberId, Slot, Value};
+use paxos::{JournalEntry, MemberId, Slot, Value};
 use quorum::{Configuration, NodeId, Phase, Voters};
 
+use super::evidence::{DiskDefect, Lineage, Survivor};
 use super::history::ConfigurationHistory;
 use super::slot::{self, ContradictionError, DiskEntry, SlotOutcome};
 use crate::mutant::{ControlMutant, mutated};
-
-/// A remaining disk of a log. Its node must not vote any more.
-#[derive(Clone, Debug)]
-pub struct Survivor {
-    /// The owner of the disk.
-    pub member: MemberId,
-    /// The end of its chosen prefix.
-    pub chosen: Slot,
-    /// The last slot that its journal has trimmed. After a snapshot, that can be beyond the recorded chosen prefix.
-    pub trimmed: Slot,
-    /// The configurations that it has recorded, if there was a change.
-    pub configurations: Option<Configurations>,
-    /// Whether the journal has every vote that its node has cast above the chosen prefix.
-    pub is_intact: bool,
-}
 
 /// What the merged log is known to contain.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -40,6 +26,10 @@ pub enum LossVerdict {
 /// Decides the slots of a log in order.
 pub struct LogMerge {
     survivors: Vec<Survivor>,
+    /// R19: for each survivor, why it is no evidence.
+    defects: Vec<Option<DiskDefect>>,
+    /// R15: whether the chosen prefix may end with values that an unfinished attempt has guessed.
+    follows_guesses: bool,
     history: ConfigurationHistory,
     next: Slot,
     /// The verdict, once a slot has settled it.
@@ -47,9 +37,15 @@ pub struct LogMerge {
 }
 
 impl LogMerge {
-    /// Begins after `applied`, the last slot in the survivors' most advanced state.
+    /// Begins after `applied`, the last slot in the survivors' most advanced state of the log with the ID `log`.
     #[must_use]
-    pub fn new(genesis: &Configuration, mut survivors: Vec<Survivor>, applied: Slot) -> LogMerge {
+    pub fn new(
+        log: u64,
+        genesis: &Configuration,
+        mut survivors: Vec<Survivor>,
+        lineage: Lineage,
+        applied: Slot,
+    ) -> LogMerge {
         for survivor in &mut survivors {
             // A7: only chosen slots are trimmed, so a missing vote there proves nothing.
             survivor.chosen = survivor.chosen.max(survivor.trimmed);
@@ -58,7 +54,10 @@ impl LogMerge {
         for known in survivors.iter().filter_map(|survivor| survivor.configurations.as_ref()) {
             history.learn(known);
         }
+        let unfinished = lineage.latest().and_then(|latest| latest.unfinished(log));
         LogMerge {
+            defects: Vec::from_iter(survivors.iter().map(|disk| disk.find_defect(&survivors, log, lineage))),
+            follows_guesses: unfinished.is_some_and(|log| log.verdict.possible_loss_after().is_some()),
             survivors,
             history,
             next: applied.next(),
@@ -82,15 +81,33 @@ impl LogMerge {
             .unwrap_or_default()
     }
 
-    /// Returns whether the survivors can elect a leader and commit, so that the log needs no recovery.
+    /// R19: returns for each survivor why it is no evidence.
     #[must_use]
-    pub fn is_unaffected(&self) -> bool {
-        self.history.since(self.chosen().next()).all(|(_, configuration)| {
-            let voters = Voters::new(slice::from_ref(configuration), |node| {
-                self.has_votes_of(configuration, node)
-            });
-            voters.missing_quorum().is_none()
-        })
+    pub fn defects(&self) -> &[Option<DiskDefect>] {
+        &self.defects
+    }
+
+    /// Returns whether the survivors can elect a leader and commit, so that the log needs no recovery. `proposed` are
+    /// the configurations in their undecided entries.
+    #[must_use]
+    pub fn is_unaffected<'c>(&self, proposed: impl IntoIterator<Item = &'c Configuration>) -> bool {
+        let can_work = |configuration: &Configuration| {
+            let survives = |node| self.has_votes_of(configuration, node);
+            Phase::BOTH
+                .into_iter()
+                .all(|phase| can_lead(configuration, phase, survives))
+        };
+        self.history
+            .since(self.chosen().next())
+            .all(|(_, known)| can_work(known))
+            && pending_changes(self.history.newest(), proposed).all(can_work)
+    }
+
+    /// R20: returns whether clients may have seen another log than this one, up to the slot that was decided last.
+    #[must_use]
+    pub fn may_have_diverged(&self) -> bool {
+        matches!(self.verdict, Some(LossVerdict::PossibleLossAfter(_)))
+            || (self.follows_guesses && self.next > self.chosen().next())
     }
 
     /// Returns the slot that [`LogMerge::decide_next`] decides.
@@ -154,11 +171,28 @@ impl LogMerge {
         })
     }
 
-    /// Returns whether an intact disk remains of this member of `configuration`.
+    /// Returns whether a disk that is evidence remains of this member of `configuration`.
     fn has_votes_of(&self, configuration: &Configuration, node: NodeId) -> bool {
         let member = configuration.member(node).map(MemberId::of);
-        self.survivors.iter().any(|survivor| {
-            Some(survivor.member) == member && (survivor.is_intact || mutated(ControlMutant::RecoveryTrustsDamage))
-        })
+        let mut disks = self.survivors.iter().zip(&self.defects);
+        disks.any(|(survivor, defect)| Some(survivor.member) == member && defect.is_none())
     }
+}
+
+/// Returns whether the surviving members form a quorum of `phase`, and one of them may lead.
+pub(super) fn can_lead(configuration: &Configuration, phase: Phase, survives: impl Fn(NodeId) -> bool) -> bool {
+    let mut members = configuration.members().iter();
+    members.any(|member| member.role.leads() && survives(member.node))
+        && Voters::new(slice::from_ref(configuration), survives).has_quorum(phase)
+}
+
+/// R19: returns those `proposed` configurations that may follow `newest`. The lost nodes may have chosen such a change,
+/// and otherwise the next leader chooses it (L3 iii).
+pub(super) fn pending_changes<'c>(
+    newest: &Configuration,
+    proposed: impl IntoIterator<Item = &'c Configuration>,
+) -> impl Iterator<Item = &'c Configuration> {
+    let is_pending = |next: &&Configuration| next.epoch() > newest.epoch();
+    let pending = proposed.into_iter().filter(is_pending);
+    pending.filter(|_| !mutated(ControlMutant::RecoveryIgnoresPending))
 }

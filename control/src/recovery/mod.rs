@@ -6,10 +6,11 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | `evidence` | which disks may be merged, and which support a verdict (R19); also used offline |
 //! | `merge`, `slot`, `history` | the verdict, and the value and configuration of each slot (R11, R12); also used offline |
 //! | `report` | what a survivor tells about its replicas |
-//! | `plan` | the entries that each replica of one log must write |
-//! | `survey` | the reports of all survivors, and what follows for each log (R15, R17) |
+//! | `plan`, `installation` | the entries that each replica of one log must write (R20) |
+//! | `survey` | the reports of all survivors, and what follows for each log (R15, R17, R18) |
 //! | `coordinator` | the rounds of one attempt (R13, R16) |
 //! | `participant`, `record` | a survivor's state, and the fence (R13, R14) |
 //! | `members` | the configurations without the lost nodes, and with them again |
@@ -18,7 +19,9 @@
 mod coordinator;
 mod encoded;
 mod error;
+mod evidence;
 mod history;
+mod installation;
 mod members;
 mod merge;
 mod participant;
@@ -32,12 +35,13 @@ mod tests;
 
 pub use coordinator::{Coordinator, RecoveryOrder, RecoveryOutcome, Request, Step};
 pub use error::{RecoveryError, SupersededError};
+pub use evidence::{DiskDefect, DiskRecord, Lineage, MixedLineageError, Survivor};
 pub use history::ConfigurationHistory;
+pub use installation::{Installation, SlotSource};
 pub use members::{awaited_keyspace, demote_lost, readmit, restore};
-pub use merge::{LogMerge, LossVerdict, Survivor};
+pub use merge::{LogMerge, LossVerdict};
 pub use participant::{Participant, PeerRecordEffect};
-pub use plan::{Installation, SlotSource, chosen_records};
 pub use record::{KeyspaceLabel, KeyspaceVerdict, LogRecord, LostNode, RecoveryPhase, RecoveryRecord, RecoveryRisk};
-pub use report::{NodeReport, ReplicaSummary};
+pub use report::{NodeReport, ProbeResponse, ReplicaSummary};
 pub use slot::{ContradictionError, SlotOutcome};
 pub use survey::KeyspaceOutcome;

@@ -60,7 +60,7 @@ impl Participant {
     #[must_use]
     pub fn is_sealed(&self, log: u64) -> bool {
         let record = self.record().filter(|_| !mutated(ControlMutant::RecoverySealVolatile));
-        record.is_some_and(|record| record.seals(log))
+        record.is_some_and(|record| record.unfinished(log).is_some())
             || self.seal.as_ref().is_some_and(|(_, logs)| logs.contains(&log))
     }
 
@@ -93,7 +93,7 @@ impl Participant {
     /// # Errors
     /// R13: fails unless the attempt has held the seal since its report.
     pub fn check_installing(&self, attempt: u64, log: u64) -> Result<(), SupersededError> {
-        let is_sealed = self.record().is_some_and(|record| record.seals(log));
+        let is_sealed = self.record().is_some_and(|record| record.unfinished(log).is_some());
         let is_allowed = is_sealed && self.is_held_by(attempt) && self.has_record_of(attempt);
         is_allowed.then_some(()).ok_or(SupersededError)
     }

@@ -5,84 +5,30 @@
 //! ```
 //!
 //! The votes are kept even if writes may be lost. A node applies an entry only once its journal has it (C2), so no
-//! survivor has then shown its clients or other logs anything that the recovery removes. The first no-ops replace all
+//! survivor has then shown its clients or other logs any command that the recovery removes. But the lost nodes may have
+//! chosen other commands in their place, so they get new revisions (R20). The first no-ops replace all
 //! later votes, and bring a pending change into force. Every prefix of a plan is a valid log, on which a later attempt
 //! can build.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::slice;
 
-use paxos::{Batch, Command, ConfigChange, Configurations, JournalEntry, MemberId, Record, Slot, Value};
-use quorum::{Configuration, ConfigurationErrors, Incarnation, Member, NodeId, Phase, Role, Voters};
-use serde::{Deserialize, Serialize};
+use paxos::{Batch, Command, ConfigChange, Configurations, JournalEntry, MemberId, Slot, Value};
+use quorum::{Configuration, ConfigurationErrors, Incarnation, Member, NodeId, Phase, Role};
 use storage::machine::RecoveryCommand;
 
-use super::encoded;
+use super::evidence::Lineage;
+use super::installation::{Installation, SlotSource};
 use super::members::{majority_of, with_survivors_voting};
-use super::merge::{LogMerge, LossVerdict, Survivor};
+use super::merge::{LogMerge, LossVerdict, can_lead, pending_changes};
 use super::record::KeyspaceVerdict;
 use super::report::ReplicaSummary;
 use super::slot::ContradictionError;
 use crate::mutant::{ControlMutant, mutated};
 
-/// What one replica must write, in the order of the fields.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Installation {
-    /// The slot to which a replica that no journal can bring up to date trims its own. It then votes, and fetches a
-    /// snapshot (C3).
-    pub trim: Option<u64>,
-    /// The values to copy, in pages of any size, as [`chosen_records`].
-    pub sources: Vec<SlotSource>,
-    /// The new entries, without the no-ops between and after them.
-    #[serde(with = "encoded")]
-    entries: BTreeMap<Slot, JournalEntry>,
-    #[serde(with = "encoded")]
-    configurations: Configurations,
-}
-
-/// Consecutive slots, and a survivor whose journal has their values.
-#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SlotSource {
-    /// The survivor, which may be the reader itself.
-    pub node: NodeId,
-    /// The first slot.
-    #[serde(with = "encoded")]
-    pub from: Slot,
-    /// The last slot.
-    #[serde(with = "encoded")]
-    pub to: Slot,
-}
-
-/// Returns the atomic write that extends a chosen prefix with `values`, from the slot `from` on.
-#[must_use]
-pub fn chosen_records(from: Slot, values: Vec<Value>) -> Vec<Record> {
-    let end = Slot(from.0 + values.len() as u64 - 1);
-    let learned = (from.0..)
-        .map(Slot)
-        .zip(values)
-        .map(|(slot, value)| Record::Learned { slot, value });
-    learned.chain([Record::Chosen(end)]).collect()
-}
-
-impl Installation {
-    /// Returns the last atomic write, with the new entries.
-    #[must_use]
-    pub fn final_records(&self) -> Vec<Record> {
-        let end = self.configurations.newest_from();
-        let first = self.entries.keys().next().copied().unwrap_or(end);
-        let value = |slot| {
-            self.entries
-                .get(&Slot(slot))
-                .map_or(Value::Noop, |entry| entry.value().clone())
-        };
-        let mut records = chosen_records(first, (first.0..end.0).map(value).collect());
-        records.push(Record::Configurations(self.configurations.clone()));
-        records
-    }
-}
-
 /// The surviving replicas of one log.
 pub(super) struct LogReplicas<'r> {
+    log: u64,
+    lineage: Lineage<'r>,
     all: Vec<&'r ReplicaSummary>,
     /// The end of their longest chosen prefix.
     chosen: Slot,
@@ -95,13 +41,19 @@ pub(super) struct KeptLog {
     pub(super) verdict: KeyspaceVerdict,
     /// The configurations at its end.
     pub(super) configurations: Configurations,
+    /// R19: the nodes whose replicas are no evidence.
+    pub(super) defective: BTreeSet<NodeId>,
     votes: Vec<SlotSource>,
+    /// R20: the first slot with commands whose revisions the lost nodes may have used for others.
+    pub(super) first_uncertain: Option<Slot>,
 }
 
 /// What a recovery appends to a log.
 pub(super) struct Continuation<'c> {
     pub(super) attempt: u64,
     pub(super) command: RecoveryCommand,
+    /// Whether every survivor supports [`RecoveryCommand::SkipRevisions`].
+    pub(super) can_skip_revisions: bool,
     /// R17: the highest epoch of this log that another log has recorded.
     pub(super) referenced_epoch: u64,
     /// The nodes that get a new, empty replica if they are members without one.
@@ -109,53 +61,46 @@ pub(super) struct Continuation<'c> {
 }
 
 impl<'r> LogReplicas<'r> {
-    /// Returns `None` unless one of the replicas can bring its state up to date.
-    pub(super) fn new(all: Vec<&'r ReplicaSummary>) -> Option<LogReplicas<'r>> {
+    /// Returns `None` if all replicas are empty, or none can bring its state up to date.
+    pub(super) fn new(log: u64, lineage: Lineage<'r>, all: Vec<&'r ReplicaSummary>) -> Option<LogReplicas<'r>> {
         let replicas = LogReplicas {
             chosen: all.iter().map(|replica| replica.chosen).max()?,
             configurations: all
                 .iter()
                 .map(|replica| replica.configurations.clone())
                 .reduce(Configurations::newer)?,
+            log,
+            lineage,
             all,
         };
-        let is_usable = replicas.all.iter().any(|replica| replicas.is_complete(replica));
+        let is_usable = replicas.all.iter().any(|replica| replicas.is_complete(replica))
+            && !replicas.all.iter().all(|replica| replica.is_empty());
         is_usable.then_some(replicas)
     }
 
     /// Returns whether these replicas form a quorum of every open slot, with a member that may lead.
     pub(super) fn have_quorum(&self, phase: Phase) -> bool {
         let open = [self.configurations.of(self.chosen.next()), self.configurations.newest()];
-        open.into_iter().all(|known| {
-            let survives = |node| {
-                known
-                    .member(node)
-                    .is_some_and(|member| self.replica_of(member).is_some())
-            };
-            let can_lead = known
-                .members()
-                .iter()
-                .any(|member| member.role.leads() && survives(member.node));
-            can_lead && Voters::new(slice::from_ref(known), survives).has_quorum(phase)
-        })
+        open.into_iter().all(|known| self.can_lead(known, phase))
     }
 
-    /// Returns the leader, if it commits with these replicas.
+    /// Returns whether these replicas can elect a leader, and commit.
+    pub(super) fn can_elect(&self) -> bool {
+        let proposed = self.all.iter().flat_map(|replica| replica.proposed_configurations());
+        self.begin_merge().is_unaffected(proposed)
+    }
+
+    /// Returns the leader if it commits with these replicas, also after a change that it has proposed (R3).
     pub(super) fn working_leader(&self) -> Option<NodeId> {
         let leader = self.all.iter().find(|replica| replica.is_leading)?;
-        self.have_quorum(Phase::Two).then_some(leader.member.node)
+        let can_change = pending_changes(self.configurations.newest(), leader.proposed_configurations())
+            .all(|next| Phase::BOTH.into_iter().all(|phase| self.can_lead(next, phase)));
+        (can_change && self.have_quorum(Phase::Two)).then_some(leader.member.node)
     }
 
     /// R11, R12: decides the slots after the chosen prefix, up to the first one for which no replica has an entry.
     pub(super) fn merge(&self) -> Result<KeptLog, ContradictionError> {
-        let survivors = self.all.iter().map(|replica| Survivor {
-            member: replica.member,
-            chosen: replica.chosen,
-            trimmed: replica.trimmed,
-            configurations: Some(replica.configurations.clone()),
-            is_intact: self.all.iter().all(|peer| replica.is_confirmed_by(peer)),
-        });
-        let mut merge = LogMerge::new(self.configurations.oldest(), survivors.collect(), self.chosen);
+        let (mut merge, mut first_uncertain) = (self.begin_merge(), None);
         let (mut configurations, mut votes) = (self.configurations.clone(), Vec::<SlotSource>::new());
         loop {
             let slot = merge.next_slot();
@@ -181,9 +126,11 @@ impl<'r> LogReplicas<'r> {
                     to: slot,
                 }),
             }
-            if let Some(Value::Reconfigure(change)) = outcome.value() {
+            match outcome.value() {
                 // R2: a change that is rejected has no effect.
-                let _ = configurations.apply_change(slot, change);
+                Some(Value::Reconfigure(change)) => _ = configurations.apply_change(slot, change),
+                Some(Value::Commands(_)) if merge.may_have_diverged() => _ = first_uncertain.get_or_insert(slot),
+                _ => {}
             }
         }
         let verdict = match merge.verdict() {
@@ -197,10 +144,15 @@ impl<'r> LogReplicas<'r> {
                     .unwrap_or_default(),
             },
         };
+        let defects = self.all.iter().zip(merge.defects());
         Ok(KeptLog {
             verdict,
             configurations,
+            defective: defects
+                .filter_map(|(replica, defect)| defect.map(|_| replica.member.node))
+                .collect(),
             votes,
+            first_uncertain,
         })
     }
 
@@ -233,11 +185,13 @@ impl<'r> LogReplicas<'r> {
                 .expect("R2: the change follows the configuration in force");
             entries.insert(slot, JournalEntry::Learned(Value::Reconfigure(change)));
         }
+        let skips = next.can_skip_revisions && !mutated(ControlMutant::RecoveryReusesRevisions);
         let installations = self.all.iter().map(|replica| {
             let prefix = self.prefix_sources(replica);
             let installation = Installation {
                 trim: prefix.is_none().then_some(self.chosen.0),
                 sources: [&prefix.unwrap_or_default()[..], &kept.votes].concat(),
+                skip_revisions_at: kept.first_uncertain.filter(|_| skips).map(|slot| slot.0),
                 entries: entries.clone(),
                 configurations: configurations.clone(),
             };
@@ -290,6 +244,22 @@ impl<'r> LogReplicas<'r> {
             end = peer.chosen;
         }
         Some(sources)
+    }
+
+    fn begin_merge(&self) -> LogMerge {
+        let survivors = self.all.iter().map(|replica| replica.to_survivor()).collect();
+        LogMerge::new(
+            self.log,
+            self.configurations.oldest(),
+            survivors,
+            self.lineage,
+            self.chosen,
+        )
+    }
+
+    fn can_lead(&self, configuration: &Configuration, phase: Phase) -> bool {
+        let replica = |node| self.replica_of(configuration.member(node)?);
+        can_lead(configuration, phase, |node| replica(node).is_some())
     }
 
     fn is_complete(&self, replica: &ReplicaSummary) -> bool {

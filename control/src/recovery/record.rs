@@ -15,6 +15,9 @@ pub struct RecoveryRecord {
     pub generation: Vec<u64>,
     /// H15: those of them that may have lost writes. Each begins a new history in the archive.
     pub lossy: Vec<u64>,
+    /// R20: whether any of them has written a command that release 0.5 cannot apply.
+    #[serde(default)]
+    pub skips_revisions: bool,
     /// How far it has come.
     pub phase: RecoveryPhase,
     /// The nodes that take part.
@@ -70,6 +73,9 @@ pub struct LogRecord {
     pub system: String,
     /// The roles before the first one.
     pub roles: Vec<(NodeId, Role)>,
+    /// R19: the survivors whose replicas were no evidence for the last one.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub defective: BTreeSet<NodeId>,
 }
 
 /// What the loss of nodes means for a keyspace.
@@ -121,6 +127,15 @@ impl KeyspaceVerdict {
         }
     }
 
+    /// Returns the revision after which acknowledged writes may be lost.
+    #[must_use]
+    pub fn possible_loss_after(self) -> Option<i64> {
+        match self {
+            KeyspaceVerdict::PossibleLoss { after_revision } => Some(after_revision),
+            _ => None,
+        }
+    }
+
     /// Returns the verdict that promises less. A keyspace that has gained a replica does not inherit the lack of one.
     pub(super) fn with_earlier(self, earlier: Option<&LogRecord>) -> KeyspaceVerdict {
         let promise = |verdict: &KeyspaceVerdict| match verdict {
@@ -152,6 +167,9 @@ impl fmt::Display for KeyspaceVerdict {
 impl RecoveryRecord {
     /// The name of the record's file in a data directory.
     pub const FILE_NAME: &str = "recovery.json";
+
+    /// In a fenced directory, that file has the fencing recovery, and this one the disk's own record, if it had one.
+    pub const OWN_FILE_NAME: &str = "own-recovery.json";
 
     /// Returns the ID of this recovery, which connections and calls carry (R14).
     #[must_use]
@@ -204,8 +222,16 @@ impl RecoveryRecord {
         record
     }
 
-    /// Returns whether the record keeps this log from running.
-    pub(super) fn seals(&self, log: u64) -> bool {
-        self.phase == RecoveryPhase::Installing && self.logs.get(&log).is_some_and(|log| log.is_sealed)
+    /// R15: returns what was found in this log, which every later recovery reports too until the rejoin is complete.
+    #[must_use]
+    pub fn open_findings(&self, log: u64) -> Option<&LogRecord> {
+        self.logs.get(&log).filter(|_| self.phase != RecoveryPhase::Rejoined)
+    }
+
+    /// Returns the entry of this log while the record keeps the log from running.
+    #[must_use]
+    pub fn unfinished(&self, log: u64) -> Option<&LogRecord> {
+        let sealed = self.logs.get(&log).filter(|log| log.is_sealed);
+        sealed.filter(|_| self.phase == RecoveryPhase::Installing)
     }
 }

@@ -9,19 +9,58 @@ use serde::{Deserialize, Serialize};
 use storage::machine::LogReferences;
 
 use super::encoded;
+use super::evidence::Survivor;
 use super::record::{KeyspaceLabel, RecoveryRecord};
+use crate::mutant::{ControlMutant, mutated};
 
 /// One survivor's report.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeReport {
     /// The last recovery that it knows.
     pub record: Option<RecoveryRecord>,
-    /// Those of the lost nodes that respond to it.
+    /// R18: those of the lost nodes that respond to it, and are not fenced.
     pub responding: BTreeSet<NodeId>,
+    /// Those that respond as fenced nodes, with the content of [`ProbeResponse::Fenced`].
+    #[serde(default)]
+    pub fenced: BTreeMap<NodeId, Option<u64>>,
+    /// The newest command format that it can apply. Release 0.5 omits this field.
+    #[serde(default)]
+    pub command_format: u8,
     /// The keyspaces in its catalogue, by the ID of their log.
     pub catalogue: BTreeMap<u64, KeyspaceLabel>,
     /// All replicas on its disk, including those of deleted keyspaces, by the ID of their log.
     pub replicas: BTreeMap<u64, ReplicaSummary>,
+}
+
+/// The response of a node that was named as lost.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum ProbeResponse {
+    /// It runs its logs. The number is the ID of the last recovery that it knows, or 0.
+    Running(u64),
+    /// The recovery with this ID has fenced it, so it serves no client. Release 0.5 does not tell the ID.
+    Fenced(Option<u64>),
+}
+
+impl NodeReport {
+    /// Begins the report of a node with this `record`, which has got these responses from lost nodes.
+    #[must_use]
+    pub fn new(record: Option<RecoveryRecord>, responses: BTreeMap<NodeId, ProbeResponse>) -> NodeReport {
+        let own = record.as_ref().map_or(0, RecoveryRecord::id);
+        let mut report = NodeReport {
+            record,
+            command_format: storage::machine::FORMAT,
+            ..NodeReport::default()
+        };
+        for (node, response) in responses {
+            match response {
+                ProbeResponse::Running(other) if other != own && mutated(ControlMutant::RecoveryIgnoresReturned) => {}
+                // R18: a node of another generation has no link to this one, but may serve clients.
+                ProbeResponse::Running(_) => _ = report.responding.insert(node),
+                ProbeResponse::Fenced(id) => _ = report.fenced.insert(node, id),
+            }
+        }
+        report
+    }
 }
 
 /// A summary of one replica.
@@ -47,7 +86,7 @@ pub struct ReplicaSummary {
     pub(super) configurations: Configurations,
     /// A10: its own watermark, and those that it remembers of other members.
     #[serde(with = "encoded")]
-    watermarks: Vec<(MemberId, DiskWatermark)>,
+    pub(super) watermarks: Vec<(MemberId, DiskWatermark)>,
     /// The entries after the chosen prefix, with a digest in place of each batch.
     #[serde(with = "encoded")]
     pub(super) entries: BTreeMap<Slot, JournalEntry>,
@@ -119,13 +158,34 @@ impl ReplicaSummary {
         self.applied >= self.trimmed
     }
 
-    /// A10: returns whether this disk has come as far as `peer` remembers.
-    pub(super) fn is_confirmed_by(&self, peer: &ReplicaSummary) -> bool {
-        let watermark = |at: &ReplicaSummary| {
-            let found = at.watermarks.iter().find(|(member, _)| *member == self.member);
-            found.map(|(_, watermark)| *watermark).unwrap_or_default()
-        };
-        watermark(self).covers(watermark(peer))
+    /// Returns whether it has neither data nor a promise.
+    pub(super) fn is_empty(&self) -> bool {
+        self.chosen == Slot::ZERO && self.entries.is_empty() && self.watermark() == DiskWatermark::default()
+    }
+
+    /// Returns the configurations in its entries after the chosen prefix.
+    pub(super) fn proposed_configurations(&self) -> impl Iterator<Item = &Configuration> {
+        self.entries.values().filter_map(|entry| match entry.value() {
+            Value::Reconfigure(change) => Some(&change.configuration),
+            _ => None,
+        })
+    }
+
+    pub(super) fn to_survivor(&self) -> Survivor {
+        Survivor {
+            member: self.member,
+            chosen: self.chosen,
+            trimmed: self.trimmed,
+            configurations: Some(self.configurations.clone()),
+            watermark: self.watermark(),
+            peer_watermarks: self.watermarks.iter().skip(1).copied().collect(),
+            // A6: a node does not open a damaged journal.
+            is_damaged: false,
+        }
+    }
+
+    fn watermark(&self) -> DiskWatermark {
+        self.watermarks.first().map(|(_, own)| *own).unwrap_or_default()
     }
 }
 

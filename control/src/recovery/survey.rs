@@ -6,7 +6,9 @@ use quorum::{Configuration, NodeId, Phase};
 use storage::machine::RecoveryCommand;
 
 use super::error::RecoveryError;
-use super::plan::{Continuation, Installation, LogReplicas};
+use super::evidence::{DiskRecord, Lineage};
+use super::installation::Installation;
+use super::plan::{Continuation, LogReplicas};
 use super::record::{KeyspaceLabel, KeyspaceVerdict, LogRecord, LostNode, RecoveryPhase, RecoveryRecord};
 use super::report::{NodeReport, ReplicaSummary};
 use crate::mutant::{ControlMutant, mutated};
@@ -20,13 +22,18 @@ pub struct KeyspaceOutcome {
     pub keyspace: KeyspaceLabel,
     /// What it loses in this attempt.
     pub verdict: KeyspaceVerdict,
+    /// R15: what it has lost in all attempts since the last rejoin. The administrator may not have seen their results.
+    pub overall_verdict: KeyspaceVerdict,
     /// Its configuration afterwards, if a replica survives.
     pub configuration: Option<Configuration>,
     /// Its leader, if that commits but could not be replaced. It must then make the change of
     /// [`demote_lost`](super::demote_lost).
     pub demoting_leader: Option<NodeId>,
+    /// R20: whether uncertain votes keep their revisions, because a survivor's version cannot skip them.
+    pub may_reuse_revisions: bool,
     pub(super) installations: Vec<(NodeId, Installation)>,
     before: Option<Configuration>,
+    defective: BTreeSet<NodeId>,
 }
 
 /// The reports of one round.
@@ -46,27 +53,35 @@ impl<'r> Survey<'r> {
         reports: &'r BTreeMap<NodeId, NodeReport>,
         lost: &BTreeSet<NodeId>,
     ) -> Result<Survey<'r>, RecoveryError> {
-        let records = reports.values().filter_map(|report| report.record.as_ref());
-        let latest = records.max_by_key(|record| (record.generation.len(), record.phase));
-        let unfinished = latest.filter(|latest| latest.phase == RecoveryPhase::Installing);
+        let disks = Vec::from_iter(reports.iter().map(|(node, report)| DiskRecord {
+            node: *node,
+            record: report.record.as_ref(),
+            fenced_by: None,
+        }));
+        let lineage =
+            Lineage::of(&disks).map_err(|mixed| RecoveryError::OtherGeneration(disks[mixed.excluded].node))?;
+        let latest = lineage.latest();
         let default = reports.values().filter_map(|report| report.replicas.get(&cluster_id));
-        let default = LogReplicas::new(default.collect()).ok_or(RecoveryError::NoDefault)?;
+        let default = LogReplicas::new(cluster_id, lineage, default.collect()).ok_or(RecoveryError::NoDefault)?;
         let cluster = default.configurations.newest().clone();
         let name = |node: NodeId| {
             cluster.member(node).map_or(format!("node {node}"), |member| {
                 format!("node {node} ({})", member.name)
             })
         };
-        for (node, report) in reports {
-            let own = report.record.as_ref();
-            let is_awaited =
-                unfinished.is_some_and(|latest| latest.descends_from(own) && latest.survivors.contains(node));
-            if own.map(RecoveryRecord::id) != latest.map(RecoveryRecord::id) && !is_awaited {
-                return Err(RecoveryError::OtherGeneration(*node));
-            }
-            if let Some(node) = report.responding.first() {
-                return Err(RecoveryError::LostNodeResponds(name(*node)));
-            }
+        // R18: that node may have acknowledged writes since an earlier attempt.
+        if let Some(node) = reports.values().find_map(|report| report.responding.first()) {
+            return Err(match latest.map(|latest| latest.phase) {
+                Some(RecoveryPhase::Installing) => RecoveryError::LostNodeReturned(name(*node)),
+                _ => RecoveryError::LostNodeResponds(name(*node)),
+            });
+        }
+        // R19: the survivors would be fenced too if they had reached a node of that recovery.
+        let is_known =
+            |id: &Option<u64>| latest.is_some_and(|latest| id.is_none_or(|id| latest.generation.contains(&id)));
+        let mut fenced = reports.values().flat_map(|report| &report.fenced);
+        if let Some((node, _)) = fenced.find(|(_, id)| !is_known(id)) {
+            return Err(RecoveryError::SurvivorsExcluded(name(*node)));
         }
         let mut members = cluster.members().iter().map(|member| member.node);
         if let Some(node) = members.find(|node| !reports.contains_key(node) && !lost.contains(node)) {
@@ -99,12 +114,18 @@ impl<'r> Survey<'r> {
     /// Returns the logs that cannot commit, and those that an unfinished attempt may have written to (R15).
     pub(super) fn broken_logs(&self) -> BTreeSet<u64> {
         let is_broken = |log: &u64| {
-            self.replicas(*log).is_some_and(|replicas| {
-                let can_elect = Phase::BOTH.into_iter().all(|phase| replicas.have_quorum(phase));
-                self.unfinished(*log).is_some() || !(can_elect || replicas.working_leader().is_some())
-            })
+            let has_leader = self
+                .replicas(*log)
+                .is_some_and(|replicas| replicas.working_leader().is_some());
+            self.cannot_restart(*log) && (!has_leader || self.unfinished(*log).is_some())
         };
         self.keyspaces().into_keys().filter(is_broken).collect()
+    }
+
+    /// Returns whether a log has replicas that need a recovery once they have stopped.
+    pub(super) fn cannot_restart(&self, log: u64) -> bool {
+        let replicas = self.replicas(log);
+        replicas.is_some_and(|replicas| self.unfinished(log).is_some() || !replicas.can_elect())
     }
 
     /// Plans the recovery of the `broken` logs, and returns the outcomes of all keyspaces, starting with `default`.
@@ -119,10 +140,13 @@ impl<'r> Survey<'r> {
                 log,
                 keyspace,
                 verdict: KeyspaceVerdict::Unaffected,
+                overall_verdict: KeyspaceVerdict::Unaffected,
                 configuration: present.clone(),
                 demoting_leader: None,
+                may_reuse_revisions: false,
                 installations: Vec::new(),
                 before: present,
+                defective: BTreeSet::new(),
             };
             match replicas {
                 None => outcome.verdict = KeyspaceVerdict::NoReplica,
@@ -131,6 +155,10 @@ impl<'r> Survey<'r> {
                     outcome.demoting_leader = replicas.working_leader().filter(|_| !replicas.have_quorum(Phase::One))
                 }
             }
+            let earlier = self.latest.filter(|_| !mutated(ControlMutant::RecoveryHidesLoss));
+            outcome.overall_verdict = outcome
+                .verdict
+                .with_earlier(earlier.and_then(|latest| latest.open_findings(log)));
             outcomes.push(outcome);
         }
         outcomes.sort_by_key(|outcome| (outcome.log != self.cluster_id, outcome.keyspace.name.clone()));
@@ -161,12 +189,18 @@ impl<'r> Survey<'r> {
         let continuation = Continuation {
             attempt,
             command: self.command(verdict, is_default),
+            can_skip_revisions: self
+                .reports
+                .values()
+                .all(|report| report.command_format >= RecoveryCommand::SKIP_FORMAT),
             referenced_epoch: referenced.max().unwrap_or_default(),
             replaceable: &self.reports.keys().copied().filter(|_| !is_default).collect(),
         };
         match replicas.plan(&kept, &continuation) {
             Ok((configuration, installations)) => {
                 (outcome.verdict, outcome.installations) = (verdict, installations);
+                outcome.may_reuse_revisions = kept.first_uncertain.is_some() && !continuation.can_skip_revisions;
+                outcome.defective = kept.defective;
                 (outcome.configuration, outcome.before) =
                     (Some(configuration), Some(kept.configurations.newest().clone()));
             }
@@ -202,13 +236,14 @@ impl<'r> Survey<'r> {
             let system = outcome.before.as_ref().map(|before| before.spec().to_string());
             let log = LogRecord {
                 keyspace: outcome.keyspace.clone(),
-                verdict: outcome.verdict.with_earlier(earlier),
+                verdict: outcome.overall_verdict,
                 is_sealed: !outcome.installations.is_empty(),
                 system: earlier
                     .map(|earlier| earlier.system.clone())
                     .or(system)
                     .unwrap_or_default(),
                 roles: roles.into_iter().collect(),
+                defective: outcome.defective.clone(),
             };
             (outcome.log, log)
         });
@@ -224,9 +259,12 @@ impl<'r> Survey<'r> {
         // A node whose rejoin is under way is a survivor, but has yet to get its role back.
         let rejoining = self.open_record().into_iter().flat_map(|record| &record.lost);
         let rejoining = rejoining.filter(|lost| self.reports.contains_key(&lost.node)).cloned();
-        let is_lossy = |outcome: &KeyspaceOutcome| matches!(outcome.verdict, KeyspaceVerdict::PossibleLoss { .. });
+        let is_lossy = |outcome: &KeyspaceOutcome| outcome.verdict.possible_loss_after().is_some();
         let lossy = self.latest.iter().flat_map(|latest| latest.lossy.iter().copied());
+        let mut installations = outcomes.iter().flat_map(|outcome| &outcome.installations);
         RecoveryRecord {
+            skips_revisions: installations.any(|(_, writes)| writes.skip_revisions_at.is_some())
+                || self.latest.is_some_and(|latest| latest.skips_revisions),
             lossy: lossy.chain(outcomes.iter().any(is_lossy).then_some(attempt)).collect(),
             cluster_id: self.cluster_id,
             generation: self
@@ -257,11 +295,13 @@ impl<'r> Survey<'r> {
     }
 
     fn unfinished(&self, log: u64) -> Option<&LogRecord> {
-        self.latest.filter(|latest| latest.seals(log))?.logs.get(&log)
+        self.latest?.unfinished(log)
     }
 
     fn replicas(&self, log: u64) -> Option<LogReplicas<'r>> {
         LogReplicas::new(
+            log,
+            Lineage::Current(self.latest),
             self.reports
                 .values()
                 .filter_map(|report| report.replicas.get(&log))

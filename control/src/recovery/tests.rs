@@ -1,5 +1,8 @@
 //! Tests of what the simulator, with its single log, does not reach.
 
+mod attempts;
+mod evidence;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
@@ -63,11 +66,20 @@ fn record(generation: &[u64], phase: RecoveryPhase, survivors: &[u64]) -> Recove
         cluster_id: DEFAULT,
         generation: generation.to_vec(),
         lossy: Vec::new(),
+        skips_revisions: false,
         phase,
         survivors: nodes(survivors),
         lost: lost.collect(),
         logs: BTreeMap::new(),
     }
+}
+
+fn vote(value: Value) -> JournalEntry {
+    let ballot = Ballot {
+        round: 1,
+        leader: NodeId(3),
+    };
+    JournalEntry::Voted(ballot, value)
 }
 
 fn assert_round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
@@ -94,7 +106,9 @@ impl Survivors {
             accept: vec![RecoveryRisk::LostWrites, RecoveryRisk::NoQuorum],
             is_dry_run: false,
         };
-        let reports = [1, 2].map(|node| (NodeId(node), NodeReport::default())).into();
+        let reports = [1, 2]
+            .map(|node| (NodeId(node), NodeReport::new(None, BTreeMap::new())))
+            .into();
         Survivors {
             order,
             reports,
@@ -110,6 +124,7 @@ impl Survivors {
             let Some(member) = genesis.member(*node) else { continue };
             let disk = RecoveredState {
                 chosen: Slot(10),
+                recorded: Slot(10),
                 applied: Slot(10),
                 ..RecoveredState::default()
             };
@@ -246,13 +261,7 @@ fn votes_are_copied_up_to_the_first_empty_slot_and_reported_without_their_data()
         id,
         payload: vec![7; 1000].into(),
     }]));
-    let vote = JournalEntry::Voted(
-        Ballot {
-            round: 1,
-            leader: NodeId(3),
-        },
-        value,
-    );
+    let vote = vote(value);
     for slot in [11, 14] {
         survivors.replica(2, DEFAULT).add_entry(Slot(slot), &vote);
     }

@@ -43,9 +43,15 @@ pub struct RecoverResponse {
 pub struct RecoveredKeyspace {
     /// Its name.
     pub name: String,
-    /// What it loses.
+    /// What it loses, in this recovery and in earlier ones whose nodes have not rejoined.
     #[serde(flatten)]
     pub verdict: KeyspaceVerdict,
+    /// Whether the verdict is that of an earlier recovery, because this one has a better one.
+    #[serde(default)]
+    pub from_earlier_recovery: bool,
+    /// Whether its last writes may get the revisions of lost ones, because a survivor runs release 0.5.
+    #[serde(default)]
+    pub may_reuse_revisions: bool,
     /// Whether it is deleted, and can be undeleted.
     pub deleted: bool,
     /// The names of its surviving voters.

@@ -256,6 +256,27 @@ pub enum RecoverError {
         /// Its incarnation.
         incarnation: Incarnation,
     },
+    /// An online recovery has separated two of the disks.
+    #[error(
+        "{} has taken part in a recovery without {}, so their logs cannot be merged. Leave out the second one, unless clients \
+         have gone on using its side. If it is a partial copy of a data directory, copy its recovery.json too",
+        included.display(),
+        excluded.display()
+    )]
+    MixedHistories {
+        /// A data directory that has taken part in the recovery.
+        included: PathBuf,
+        /// One that has not.
+        excluded: PathBuf,
+    },
+    /// The record of an online recovery cannot be read.
+    #[error("cannot read {}: {cause}. Repair that file, or leave out its disk", file.display())]
+    UnreadableRecord {
+        /// The file.
+        file: PathBuf,
+        /// The error.
+        cause: std::io::Error,
+    },
     /// The disks contain conflicting values for a slot. A crash cannot cause this, so one of the disks is corrupt.
     #[error(
         "the disks contradict each other about slot {slot}: one of them is corrupt. Omit the directory that you trust least: {entries}"

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum RecoveryCall {
     /// Asks for the last recovery that the responder knows.
     Record,
+    /// Asks a fenced node for the ID of the recovery that has fenced it. Release 0.5 rejects this call.
+    FencedBy,
     /// A request of the coordinator.
     Step(Box<Request>),
     /// Asks for the first values of these slots.
@@ -39,6 +41,7 @@ pub(crate) enum RecoveryReply {
     Record(Option<Box<RecoveryRecord>>),
     /// The responder is fenced, and waits for its readmission.
     Fenced,
+    FencedBy(u64),
     Report(Box<NodeReport>),
     /// Encoded journal entries, in Base64.
     Values(Vec<String>),

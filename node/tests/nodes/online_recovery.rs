@@ -1,5 +1,9 @@
 //! `synod recover --lost` and `--rejoin` on running nodes.
 
+mod evidence;
+mod repeats;
+mod revisions;
+
 use std::time::Duration;
 
 use admin_api::recovery::RecoverResponse;

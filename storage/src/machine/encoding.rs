@@ -13,8 +13,8 @@ use super::keyspaces::KeyspaceChange;
 /// the [`GoalCommand`](super::GoalCommand) and the [`PlacementCommand`](super::PlacementCommand), and format 7 only
 /// the [`RollbackCommand`](super::RollbackCommand), the [`DeletionCommand`](super::DeletionCommand) and the
 /// [`AccessCommand`](super::AccessCommand). Format 8 has only the [`PolicyCommand`](super::PolicyCommand) and
-/// the [`RecoveryCommand`](super::RecoveryCommand).
-pub const FORMAT: u8 = 8;
+/// the [`RecoveryCommand`](super::RecoveryCommand), to which format 9 adds a variant.
+pub const FORMAT: u8 = 9;
 
 /// The format of the commands that all builds understand: puts, deletions and transactions.
 const FORMAT_1: u8 = 1;

@@ -1,9 +1,9 @@
-//! The mark that a recovery from a lost quorum leaves in a log, and its effects if writes may be lost (R17).
+//! The mark that a recovery from a lost quorum leaves in a log, and its effects if writes may be lost (R17, R20).
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use paxos::{CommandId, Configurations};
+use paxos::{Batch, CommandId, Configurations};
 use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -14,14 +14,14 @@ use super::reader::Reader;
 use super::{configurations, tagged};
 use crate::tables::{Tables, TablesError};
 
-/// The command format, and a tag that no other command has.
-const COMMAND_PREFIX: [u8; 2] = [8, 0x7e];
+/// The byte after the command format. No other command of these formats has it.
+const TAG: u8 = 0x7e;
 
 /// The lowest origin in the ID of a [`RecoveryCommand`], and its process number, which no process of a node has (X4).
 const FIRST_ORIGIN: NodeId = NodeId(1 << 63);
 const PROCESS_NUMBER: u64 = 1;
 
-/// The first entry that a recovery adds to a log. Since format 8. It applies even if the store rejects writes.
+/// A command that a recovery adds to a log. It applies even if the store rejects writes.
 ///
 /// The order of the variants is part of the encoding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -34,11 +34,20 @@ pub enum RecoveryCommand {
         /// For `default`: the version and rule of the placement that each keyspace has adopted, by its number.
         placements: BTreeMap<u64, (u64, PlacementRule)>,
     },
+    /// Clients may have seen other commands than the following ones, under the next revisions. Only the store's revision
+    /// jumps, so that those commands are still authorized.
+    SkipRevisions {
+        /// The number of revisions.
+        count: i64,
+    },
 }
 
 impl RecoveryCommand {
     /// The amount by which the revisions of the store and of its users rise if writes may be lost.
     pub const REVISION_JUMP: u32 = 1_000_000_000;
+
+    /// The command format of [`RecoveryCommand::SkipRevisions`].
+    pub const SKIP_FORMAT: u8 = 9;
 
     /// X1: returns the ID of the command of this attempt, which no earlier command has.
     #[must_use]
@@ -50,16 +59,39 @@ impl RecoveryCommand {
         }
     }
 
+    /// R20: returns `batch` with this attempt's [`RecoveryCommand::SkipRevisions`] as its first command. The result is the
+    /// same if it has that command already.
+    #[must_use]
+    pub fn skip_revisions_before(attempt: u64, count: i64, batch: &Batch) -> Batch {
+        let id = CommandId {
+            sequence: 2,
+            ..RecoveryCommand::id(attempt)
+        };
+        let payload = RecoveryCommand::SkipRevisions { count }.encode();
+        let mut commands = vec![paxos::Command { id, payload }];
+        commands.extend(batch.iter().filter(|command| command.id != id));
+        Batch::pack(&commands)
+    }
+
+    /// Returns the oldest command format that has this command.
+    fn format(&self) -> u8 {
+        match self {
+            RecoveryCommand::NoLoss | RecoveryCommand::PossibleLoss { .. } => 8,
+            RecoveryCommand::SkipRevisions { .. } => RecoveryCommand::SKIP_FORMAT,
+        }
+    }
+
     /// Returns the command as the payload of a log entry.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        tagged::encode(&COMMAND_PREFIX, self).into()
+        tagged::encode(&[self.format(), TAG], self).into()
     }
 
     /// Decodes the output of [`RecoveryCommand::encode`]. Returns `None` for any other payload.
     #[must_use]
     pub fn decode(payload: &[u8]) -> Option<RecoveryCommand> {
-        tagged::decode(&COMMAND_PREFIX, payload)
+        let (format, rest) = payload.split_first()?;
+        tagged::decode(&[TAG], rest).filter(|command: &RecoveryCommand| command.format() == *format)
     }
 }
 
@@ -131,19 +163,23 @@ impl<T: Tables> StateMachine<T> {
     pub(super) fn apply_recovery(&mut self, command: RecoveryCommand) {
         // An archive of the other side of the partition must differ from here on (H7).
         self.digest.bytes(&command.encode());
-        let RecoveryCommand::PossibleLoss { placements } = command else {
-            return;
+        let (count, ends_logins) = match command {
+            RecoveryCommand::NoLoss => return,
+            RecoveryCommand::SkipRevisions { count } => (count, false),
+            RecoveryCommand::PossibleLoss { placements } => {
+                self.recover_catalogue(placements);
+                (RecoveryCommand::REVISION_JUMP.into(), true)
+            }
         };
-        self.recover_catalogue(placements);
         // An unfinished import takes its revisions from its source.
         if self.copying.is_closed() {
             return;
         }
-        self.revision += i64::from(RecoveryCommand::REVISION_JUMP);
+        self.revision += count;
         self.compacted = self.revision;
         // B13: watches and indexes restart as they do after a rollback.
         self.rollback.has_switched = true;
-        if self.users.was_ever_used() {
+        if ends_logins && self.users.was_ever_used() {
             let auth = self.users.auth();
             self.import_auth_status(auth.enabled, auth.revision + u64::from(RecoveryCommand::REVISION_JUMP));
         }

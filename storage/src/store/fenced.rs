@@ -12,6 +12,9 @@ impl Store {
     /// nothing else counts as empty.
     pub const FENCED_DIR: &str = "fenced";
 
+    /// The file in that subdirectory that exists while the node is fenced. Its field `record` describes the recovery.
+    pub const FENCE_MARKER: &str = "active.json";
+
     /// Moves everything in the data directory `dir`, except the files named in `keep`, to the existing directory `to`.
     /// Repeating the call completes an interrupted one.
     ///

@@ -15,23 +15,27 @@
 //! | `changes` | lists the puts and deletes that an online recovery may have lost |
 //! | `rebuild` | copies the best state, applies the slots, writes the file |
 //! | `report` | the report as text |
+//! | `stored_record` | what a disk knows about online recoveries |
 
 mod changes;
 mod rebuild;
 mod report;
+mod stored_record;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use control::recovery::{LogMerge, Survivor};
-use paxos::MemberId;
+use control::recovery::{Lineage, LogMerge, Survivor};
+use paxos::{DiskWatermark, MemberId, Slot, Value};
 use quorum::{Configuration, NodeId};
 use storage::journal::Identity;
 use storage::{InspectError, InspectionProgress, RecoveredDisk, RecoveredDiskError};
 
 use crate::{BackupFileError, BackupSummary, RecoverError};
 pub use changes::{ChangeSummary, export_changes};
+use rebuild::UncertainRevisions;
 pub use report::RecoveryReport;
+use stored_record::{find_lineage, read_records};
 
 /// How long to wait for a node to close the directory of a deleted keyspace, and how often to check.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -47,6 +51,8 @@ pub struct LostCluster<'w> {
     pub genesis: &'w Configuration,
     /// The remaining data directories.
     pub directories: &'w [PathBuf],
+    /// For each of them, the node's data directory that contains it. For `default` they are the same.
+    pub node_directories: &'w [PathBuf],
     /// The keyspace that the directories belong to; `None` for `default`.
     pub keyspace: Option<&'w str>,
 }
@@ -66,45 +72,101 @@ pub fn recover(
     to: &Path,
     on_progress: &mut dyn FnMut(&Path, InspectionProgress),
 ) -> Result<RecoveryResult, RecoverError> {
-    // Another keyspace cannot resume without `default`, so it is exported even if it has its quorums.
-    merge_disks(lost, to, lost.keyspace.is_none(), on_progress)
-}
-
-/// Like [`recover`], for disks that an online recovery has fenced. They cannot resume even if they have their quorums.
-pub fn export_fenced(lost: &LostCluster<'_>, to: &Path) -> Result<RecoveryResult, RecoverError> {
-    merge_disks(lost, to, false, &mut |_, _| {})
-}
-
-fn merge_disks(
-    lost: &LostCluster<'_>,
-    to: &Path,
-    may_resume: bool,
-    on_progress: &mut dyn FnMut(&Path, InspectionProgress),
-) -> Result<RecoveryResult, RecoverError> {
-    if to.exists() {
-        return Err(BackupFileError::AlreadyExists(to.to_owned()).into());
-    }
+    check_absent(to)?;
     let survivors = open_all(lost, on_progress)?;
-    let described = survivors.iter().map(describe).collect::<Result<_, _>>()?;
-    let applied = survivors.iter().map(RecoveredDisk::applied).max().unwrap_or_default();
-    let mut merge = LogMerge::new(lost.genesis, described, applied);
-    if may_resume && merge.is_unaffected() {
-        return Err(RecoverError::NothingLost);
-    }
+    let stored = read_records(lost.node_directories)?;
+    let lineage = find_lineage(&survivors, &stored)?;
+    let mut merge = begin_merge(lost, &survivors, lineage)?;
     let mut report = RecoveryReport::begin(lost, &survivors, &merge);
-    let facts = rebuild::rebuild(lost, &survivors, &mut merge, to, &mut report)?;
+    let is_sealed = lineage
+        .latest()
+        .is_some_and(|latest| latest.unfinished(lost.cluster_id).is_some());
+    if !is_sealed && merge.is_unaffected(&proposed_configurations(&survivors, merge.next_slot())?) {
+        // Another keyspace cannot resume without `default`, so it is exported even if it has its quorums.
+        if lost.keyspace.is_none() {
+            return Err(RecoverError::NothingLost);
+        }
+        report.note_quorums();
+    }
+    let revisions = match lineage {
+        Lineage::Current(_) => UncertainRevisions::Skip,
+        Lineage::Excluded => UncertainRevisions::SkipOtherSide,
+    };
+    let facts = rebuild::rebuild(lost, &survivors, &mut merge, revisions, to, &mut report)?;
+    report.add_earlier_loss(
+        lineage
+            .latest()
+            .and_then(|latest| latest.open_findings(lost.cluster_id)),
+    );
     report.end(&facts, to);
     Ok(RecoveryResult { facts, report })
 }
 
+/// Like [`recover`], for disks that an online recovery has fenced. The revisions and the verdict are those of their own
+/// side.
+pub fn export_fenced(lost: &LostCluster<'_>, to: &Path) -> Result<RecoveryResult, RecoverError> {
+    check_absent(to)?;
+    let survivors = open_all(lost, &mut |_, _| {})?;
+    find_lineage(&survivors, &read_records(lost.node_directories)?)?;
+    let mut merge = begin_merge(lost, &survivors, Lineage::Current(None))?;
+    let mut report = RecoveryReport::begin(lost, &survivors, &merge);
+    let facts = rebuild::rebuild(lost, &survivors, &mut merge, UncertainRevisions::Keep, to, &mut report)?;
+    report.end(&facts, to);
+    Ok(RecoveryResult { facts, report })
+}
+
+fn check_absent(file: &Path) -> Result<(), BackupFileError> {
+    if file.exists() {
+        return Err(BackupFileError::AlreadyExists(file.to_owned()));
+    }
+    Ok(())
+}
+
+fn begin_merge(
+    lost: &LostCluster<'_>,
+    survivors: &[RecoveredDisk],
+    lineage: Lineage,
+) -> Result<LogMerge, RecoverError> {
+    let described = survivors.iter().map(describe).collect::<Result<_, _>>()?;
+    let applied = survivors.iter().map(RecoveredDisk::applied).max().unwrap_or_default();
+    Ok(LogMerge::new(
+        lost.cluster_id,
+        lost.genesis,
+        described,
+        lineage,
+        applied,
+    ))
+}
+
+/// Returns the configurations in the journals' entries from the slot `first` on.
+fn proposed_configurations(survivors: &[RecoveredDisk], first: Slot) -> Result<Vec<Configuration>, RecoverError> {
+    let mut proposed = Vec::new();
+    for disk in survivors {
+        for slot in first.max(disk.inspection().journal.trimmed.next()).0..=disk.last().0 {
+            if let Some(entry) = disk.try_entry(Slot(slot))?
+                && let Value::Reconfigure(change) = entry.value()
+            {
+                proposed.push(change.configuration.clone());
+            }
+        }
+    }
+    Ok(proposed)
+}
+
 fn describe(disk: &RecoveredDisk) -> Result<Survivor, RecoverError> {
     let Identity { node, incarnation, .. } = *disk.identity();
+    let journal = &disk.inspection().journal;
     Ok(Survivor {
         member: MemberId { node, incarnation },
         chosen: disk.chosen(),
-        trimmed: disk.inspection().journal.trimmed,
+        trimmed: journal.trimmed,
         configurations: disk.configurations()?,
-        is_intact: disk.is_journal_intact(),
+        watermark: DiskWatermark {
+            promised: journal.promised,
+            chosen: journal.chosen,
+        },
+        peer_watermarks: journal.heard.clone(),
+        is_damaged: !disk.is_journal_intact(),
     })
 }
 

@@ -5,10 +5,10 @@ use std::io::{BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 
 use control::recovery::{ContradictionError, LogMerge, LossVerdict};
-use paxos::{ClusterId, Entry, Slot, Value};
+use paxos::{Batch, ClusterId, Entry, Slot, Value};
 use storage::RecoveredDisk;
 use storage::journal::Identity;
-use storage::machine::StateMachine;
+use storage::machine::{RecoveryCommand, StateMachine};
 use storage::snapshot::{CHUNK_BYTES, RocksSink, RocksSinkOptions, SnapshotOrigin, SnapshotSource, SnapshotStager};
 use storage::tables::{RocksTables, StateSettings, Tables};
 
@@ -19,11 +19,26 @@ use crate::{BackupFileError, BackupSummary, Encoder, RecoverError, read, seal};
 /// The number of slots that are applied in one batch.
 const APPLY_BATCH_SLOTS: usize = 64;
 
+/// Far more than the billions that recoveries and restores have added on the other side.
+const OTHER_SIDE_REVISIONS: i64 = 100_000_000_000;
+
+/// What happens to the revisions that the missing disks may have used for other writes.
+#[derive(Copy, Clone, PartialEq, Eq)]
+pub(super) enum UncertainRevisions {
+    /// R20: no recovered write gets one of them.
+    Skip,
+    /// Likewise for excluded disks, whose snapshot must also end above all that the cluster has served without them.
+    SkipOtherSide,
+    /// The recovered writes get them, so that the history before them stays readable.
+    Keep,
+}
+
 /// Writes the file, and adds each slot to the report.
 pub(super) fn rebuild(
     lost: &LostCluster<'_>,
     survivors: &[RecoveredDisk],
     merge: &mut LogMerge,
+    revisions: UncertainRevisions,
     to: &Path,
     report: &mut RecoveryReport,
 ) -> Result<BackupSummary, RecoverError> {
@@ -39,7 +54,7 @@ pub(super) fn rebuild(
     let written = copy_best(lost, survivors, merge, &building, &part, report).and_then(|tables| {
         let mut machine = StateMachine::open(tables, 1 << 20).map_err(state_error(&building))?;
         machine.set_genesis(lost.genesis.clone());
-        apply_remaining_slots(survivors, merge, &mut machine, &part, report)?;
+        apply_remaining_slots(survivors, merge, revisions, &mut machine, &part, report)?;
         machine.flusher().flush().map_err(state_error(&building))?;
         save(origin(lost, merge), machine.tables(), part, file)
     });
@@ -112,12 +127,18 @@ fn copy_best(
 fn apply_remaining_slots(
     survivors: &[RecoveredDisk],
     merge: &mut LogMerge,
+    revisions: UncertainRevisions,
     machine: &mut StateMachine<RocksTables>,
     part: &PartialFile,
     report: &mut RecoveryReport,
 ) -> Result<(), RecoverError> {
     let last = survivors.iter().map(RecoveredDisk::last).max().unwrap_or_default();
     let mut batch = Vec::with_capacity(APPLY_BATCH_SLOTS);
+    let mut to_skip = match revisions {
+        UncertainRevisions::Skip => Some(RecoveryCommand::REVISION_JUMP.into()),
+        UncertainRevisions::SkipOtherSide => Some(OTHER_SIDE_REVISIONS),
+        UncertainRevisions::Keep => None,
+    };
     loop {
         let slot = merge.next_slot();
         let entries: Vec<_> = survivors
@@ -143,10 +164,20 @@ fn apply_remaining_slots(
             report.possible_loss_after = Some(machine.progress().revision.0);
         }
         if slot > last {
+            if let Some(count) = to_skip.filter(|_| revisions == UncertainRevisions::SkipOtherSide) {
+                let value = Value::Commands(RecoveryCommand::skip_revisions_before(slot.0, count, &Batch::pack([])));
+                machine.apply([&Entry { slot, value }], |_| false, |_, _| {})?;
+            }
             return Ok(());
         }
         report.slot(slot, &outcome);
-        let value = outcome.value().cloned().unwrap_or(Value::Noop);
+        let mut value = outcome.value().cloned().unwrap_or(Value::Noop);
+        if let Value::Commands(commands) = &mut value
+            && let Some(count) = to_skip.take_if(|_| merge.may_have_diverged())
+        {
+            // X1: no earlier recovery of this data has used this slot as its ID.
+            *commands = RecoveryCommand::skip_revisions_before(slot.0, count, commands);
+        }
         batch.push(Entry { slot, value });
     }
 }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use base::clock::unix_time;
-use control::recovery::{LogMerge, SlotOutcome};
+use control::recovery::{LogMerge, LogRecord, SlotOutcome};
 use paxos::{Ballot, Slot, Value};
 use quorum::NodeId;
 use storage::RecoveredDisk;
@@ -78,15 +78,33 @@ impl RecoveryReport {
             ));
         }
         report.line("\nDisks that were read:".to_owned());
-        for survivor in survivors {
+        for (survivor, defect) in survivors.iter().zip(merge.defects()) {
             let member = |(_, configuration): &(Slot, _)| member_index(configuration, survivor.identity()).is_some();
             report.disk(survivor, governing.since(chosen.next()).any(member));
-        }
-        if merge.is_unaffected() {
-            report.line("\nThis keyspace has both of its quorums on these disks. It needs the snapshot only if default is lost. \
-                 Otherwise start these nodes, and run `synod keyspace undelete` if it is deleted.".to_owned());
+            if let Some(defect) = defect {
+                report.line(format!("    Counts as lost for the verdict: {defect}"));
+            }
         }
         report
+    }
+
+    /// Says that the keyspace could resume on these disks.
+    pub(super) fn note_quorums(&mut self) {
+        self.line(
+            "\nThis keyspace has both of its quorums on these disks. It needs the snapshot only if default is lost. \
+             Otherwise start these nodes, and run `synod keyspace undelete` if it is deleted."
+                .to_owned(),
+        );
+    }
+
+    /// R15: includes the possible loss of an online recovery in the verdict.
+    pub(super) fn add_earlier_loss(&mut self, earlier: Option<&LogRecord>) {
+        if let Some(revision) = earlier.and_then(|earlier| earlier.verdict.possible_loss_after()) {
+            self.line(format!(
+                "\nAn earlier recovery of these disks may have lost writes after revision {revision}."
+            ));
+            self.possible_loss_after = Some(self.possible_loss_after.map_or(revision, |own| own.min(revision)));
+        }
     }
 
     fn line(&mut self, line: String) {
@@ -176,7 +194,7 @@ impl RecoveryReport {
         let exact = self.possible_loss_after.is_none();
         self.line(match self.possible_loss_after {
             None => "\nNo acknowledged write is lost: every commit needed one of these disks. This assumes that none of them is \
-                 an older copy.".to_owned(),
+                 an older copy, and that the other nodes were not recovered without them.".to_owned(),
             Some(revision) => format!("\nWrites after revision {revision} may be lost, even if they were acknowledged to clients."),
         });
         let origin = std::mem::take(&mut self.origin);

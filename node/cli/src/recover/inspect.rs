@@ -22,6 +22,8 @@ use crate::output::{fail, print_result};
 struct FencedLog {
     settings: Settings,
     directories: Vec<PathBuf>,
+    /// The fenced directories that contain them.
+    disks: Vec<PathBuf>,
 }
 
 impl FencedLog {
@@ -155,15 +157,22 @@ fn find_logs(disks: &[PathBuf], mut node: Settings, errors: &mut Vec<String>) ->
             };
             let dir = KeyspaceRecord::dir(disk, record.number());
             if Store::try_directory_status(&dir)? == DirectoryStatus::Something {
-                let (settings, directories) = (node.for_keyspace(&record)?, Vec::new());
+                let (settings, directories, disks) = (node.for_keyspace(&record)?, Vec::new(), Vec::new());
                 let log = logs.entry((record.name().to_owned(), settings.cluster_id().0));
-                log.or_insert(FencedLog { settings, directories }).directories.push(dir);
+                let log = log.or_insert(FencedLog {
+                    settings,
+                    directories,
+                    disks,
+                });
+                log.directories.push(dir);
+                log.disks.push(disk.clone());
             }
         }
     }
     let default = FencedLog {
         settings: node,
         directories: disks.to_vec(),
+        disks: disks.to_vec(),
     };
     Ok([default].into_iter().chain(logs.into_values()).collect())
 }
@@ -175,6 +184,7 @@ fn export(log: &FencedLog, verdict: Option<KeyspaceVerdict>, stem: &Path) -> Res
         cluster_id: log.settings.cluster_id().0,
         genesis: &log.settings.genesis,
         directories: &log.directories,
+        node_directories: &log.disks,
         keyspace: log.settings.keyspace_name(),
     };
     let snapshot = stem.with_added_extension("snap");

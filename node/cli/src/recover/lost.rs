@@ -59,12 +59,20 @@ fn consequences(response: &RecoverResponse) -> Vec<String> {
             .filter(move |keyspace| keyspace.verdict.risk() == Some(risk))
     };
     let mut lines = Vec::new();
+    if taking(RecoveryRisk::LostWrites).any(|keyspace| keyspace.from_earlier_recovery) {
+        lines.push(
+            "The verdicts include the possible loss of an earlier recovery, until its nodes rejoin or are removed.",
+        );
+    }
     if taking(RecoveryRisk::LostWrites).next().is_some() {
-        lines.push("Where writes may be lost, revisions jump by a billion, and watchers must list again. Review the users of those keyspaces.");
+        lines.push("Where writes may be lost, revisions jump by at least a billion, and watchers must list again. Review the users of those keyspaces.");
         lines.push("If the lost nodes are only partitioned, they may still acknowledge writes. Stop them, or cut off their clients.");
     }
     if taking(RecoveryRisk::LostWrites).any(|keyspace| keyspace.name == DEFAULT) {
         lines.push("Recent changes of the cluster may be lost too. Review: synod token list; synod member revoked; synod keyspace list");
+    }
+    if response.keyspaces.iter().any(|keyspace| keyspace.may_reuse_revisions) {
+        lines.push("WARNING: a survivor runs version 0.5, so the last writes may get the revisions of lost ones. Upgrade all survivors before the recovery, or restart the clients after it.");
     }
     if taking(RecoveryRisk::NoQuorum).next().is_some() {
         lines.push(if response.changed || response.id.is_some() {

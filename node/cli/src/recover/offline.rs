@@ -102,18 +102,19 @@ fn recover_snapshot(arguments: &Arguments) -> Result<(RecoveryResult, PathBuf)> 
     if storage::files::exists(&report)? {
         bail!("{} exists already", report.display());
     }
-    let wreck = LostCluster {
+    let lost = LostCluster {
         cluster: &settings.cluster,
         cluster_id: settings.cluster_id().0,
         genesis: &settings.genesis,
         directories: &directories,
+        node_directories: &arguments.from,
         keyspace: Some(arguments.keyspace.as_str()).filter(|name| *name != DEFAULT),
     };
     let bar = std::io::stderr().is_terminal().then(|| {
         let style = ProgressStyle::with_template("{msg} {bar:24} {bytes} of about {total_bytes}");
         ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
     });
-    let recovered = recover(&wreck, &arguments.to, &mut |directory: &Path, looked| {
+    let recovered = recover(&lost, &arguments.to, &mut |directory: &Path, looked| {
         if let Some(bar) = &bar {
             bar.set_message(format!("{}/{}", directory.display(), looked.part));
             bar.set_length(looked.of.max(looked.bytes));

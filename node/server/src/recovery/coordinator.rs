@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use admin_api::recovery::{RecoverRequest, RecoverResponse, RecoveredKeyspace};
 use control::recovery::{
-    Coordinator, KeyspaceOutcome, KeyspaceVerdict, RecoveryError, RecoveryOrder, RecoveryOutcome, Request, Step,
-    demote_lost,
+    Coordinator, KeyspaceOutcome, RecoveryError, RecoveryOrder, RecoveryOutcome, Request, Step, demote_lost,
 };
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, NodeId, Phase, Voters};
@@ -60,12 +59,6 @@ impl RecoveryService {
         let record = outcome.record.as_ref();
         let keyspaces = outcome.keyspaces.iter().map(|keyspace| {
             let mut described = self.describe(keyspace, &order.survivors);
-            // A repeated command must not hide what the first one has lost.
-            if let Some(log) = record.and_then(|record| record.logs.get(&keyspace.log))
-                && keyspace.verdict == KeyspaceVerdict::Unaffected
-            {
-                described.verdict = log.verdict;
-            }
             described.problem = problems.remove(&described.name);
             described
         });
@@ -180,7 +173,9 @@ impl RecoveryService {
         });
         RecoveredKeyspace {
             name: log.keyspace.name.clone(),
-            verdict: log.verdict,
+            verdict: log.overall_verdict,
+            from_earlier_recovery: log.overall_verdict != log.verdict,
+            may_reuse_revisions: log.may_reuse_revisions,
             deleted: self.deleted_row(log).is_some(),
             voters: surviving_voters(after, survivors)
                 .map(|member| member.name.clone())

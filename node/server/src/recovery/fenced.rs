@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! DATA_DIR/fenced/active.json   exists from the moment at which the node learns of the recovery until its readmission
-//! DATA_DIR/fenced/ID/           its earlier data directory, with the recovery's record
+//! DATA_DIR/fenced/ID/           its earlier data directory, with the recovery's record and its own earlier one
 //! ```
 
 use std::fs::{self, File};
@@ -36,7 +36,7 @@ use crate::peer_port::with_transport;
 use crate::recovery_messages::{Readmission, RecoveryCall, RecoveryReply};
 use crate::recovery_state::{load_json, save_json};
 
-const MARKER: &str = "active.json";
+const MARKER: &str = Store::FENCE_MARKER;
 
 /// The files without which the node's settings could not be loaded. They stay until the readmission.
 const IDENTITY_FILES: [&str; 3] = [
@@ -123,9 +123,10 @@ fn set_data_aside(data_dir: &Path, kept: &Path, record: &RecoveryRecord) -> io::
     }
     fs::create_dir_all(kept)?;
     File::open(data_dir.join(Store::FENCED_DIR))?.sync_all()?;
-    for name in IDENTITY_FILES {
+    let copies = IDENTITY_FILES.into_iter().map(|name| (name, name));
+    for (name, copy) in copies.chain([(RecoveryRecord::FILE_NAME, RecoveryRecord::OWN_FILE_NAME)]) {
         if let Some(text) = optional(fs::read_to_string(data_dir.join(name)))? {
-            write_atomically(kept, name, &text)?;
+            write_atomically(kept, copy, &text)?;
         }
     }
     Store::move_data(
@@ -158,6 +159,9 @@ async fn serve_calls(transport: &Transport, me: NodeId, record: &RecoveryRecord)
         let is_survivor = record.survivors.contains(&call.from.identity.node);
         let (response, readmission) = match serde_json::from_slice(&call.request) {
             Ok(CallRequest::Recovery(RecoveryCall::Record)) => (CallResponse::Recovery(RecoveryReply::Fenced), None),
+            Ok(CallRequest::Recovery(RecoveryCall::FencedBy)) => {
+                (CallResponse::Recovery(RecoveryReply::FencedBy(record.id())), None)
+            }
             Ok(CallRequest::Recovery(RecoveryCall::Readmit(readmission)))
                 if is_survivor && readmission.record.cluster_id == record.cluster_id =>
             {

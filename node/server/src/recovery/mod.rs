@@ -3,7 +3,7 @@
 //! | module | runs on | job |
 //! |---|---|---|
 //! | `coordinator` | the node that gets `synod recover --lost` | sends the rounds, and checks that the keyspaces commit |
-//! | `survivor`, `replicas` | every survivor | reports on journals, and writes to them |
+//! | `survivor`, `probe`, `replicas` | every survivor | probes the lost nodes, reports on journals, and writes to them |
 //! | `changes` | a replica of each keyspace | makes the ordinary changes after a recovery and in a rejoin |
 //! | `monitor` | every node | learns of recoveries that it has missed |
 //! | `fenced` | a lost node that has returned | sets its data aside, and waits |
@@ -14,6 +14,7 @@ mod coordinator;
 mod error;
 pub(crate) mod fenced;
 pub(crate) mod monitor;
+mod probe;
 mod rejoin;
 mod replicas;
 mod survivor;

@@ -98,6 +98,12 @@ impl RecoveryService {
                 continue;
             };
             match reply {
+                // That call and the command of R20 were added in the same release.
+                Ok(RecoveryReply::Fenced) if record.skips_revisions && self.fetch_fence_id(node).await.is_none() => {
+                    waiting.push(format!(
+                        "{name} must run this version to apply the recovered log: upgrade it"
+                    ));
+                }
                 Ok(RecoveryReply::Fenced) => {
                     waiting.push(format!("{name} is starting with an empty store"));
                     fenced.insert(node);

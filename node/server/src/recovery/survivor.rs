@@ -1,14 +1,12 @@
 //! Serves the calls of a recovery on a running node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::audit::{Actor, Event, Outcome};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use control::recovery::{
-    Installation, KeyspaceLabel, NodeReport, Request, SlotSource, SupersededError, chosen_records,
-};
+use control::recovery::{Installation, KeyspaceLabel, NodeReport, ProbeResponse, Request, SlotSource, SupersededError};
 use paxos::{JournalEntry, Record, Slot, Value};
 use quorum::NodeId;
 use tracing::warn;
@@ -18,9 +16,6 @@ use super::{CallResult, ExecutionError, RecoveryService};
 use crate::calls::CallResponse;
 use crate::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::recovery_state::RecoveryGuard;
-
-/// How long a lost node has to respond.
-const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long logs stay sealed if their coordinator sends no record. It exceeds the timeout of the seal's calls.
 const SEAL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -56,15 +51,15 @@ impl RecoveryService {
                     self.restore_all(&record, &logs, &returned).await,
                 ))
             }
-            RecoveryCall::Readmit(_) => Err(ExecutionError::NotLost("that node".to_owned())),
+            RecoveryCall::Readmit(_) | RecoveryCall::FencedBy => Err(ExecutionError::NotLost("that node".to_owned())),
         }
     }
 
     async fn execute(self: &Arc<Self>, coordinator: NodeId, request: Request) -> CallResult {
         match request {
             Request::Survey(lost) => {
-                let silent = self.logs.caller.find_unresponsive(lost.clone(), PING_TIMEOUT).await;
-                return self.report(&self.state.lock().await, &lost - &silent).await;
+                let responses = self.probe(lost).await;
+                return self.report(&self.state.lock().await, responses).await;
             }
             Request::Seal(attempt, logs) => {
                 let (guard, state) = (self.state.lock().await, self.state.clone());
@@ -73,7 +68,7 @@ impl RecoveryService {
                     tokio::time::sleep(SEAL_TIMEOUT).await;
                     state.lock().await.update(|participant| participant.unseal(attempt))
                 });
-                return self.report(&guard, BTreeSet::new()).await;
+                return self.report(&guard, BTreeMap::new()).await;
             }
             Request::Unseal(attempt) => self
                 .state
@@ -109,7 +104,7 @@ impl RecoveryService {
         Ok(RecoveryReply::Done)
     }
 
-    async fn report(&self, guard: &RecoveryGuard<'_>, responding: BTreeSet<NodeId>) -> CallResult {
+    async fn report(&self, guard: &RecoveryGuard<'_>, responses: BTreeMap<NodeId, ProbeResponse>) -> CallResult {
         let mut replicas = BTreeMap::new();
         for (log, replica) in self.local_replicas()? {
             replicas.insert(log, self.with_replica(guard, &replica, |open| open.summarize()).await?);
@@ -122,8 +117,6 @@ impl RecoveryService {
             .keyspaces();
         let rows = keyspaces.catalogue.values();
         Ok(RecoveryReply::Report(Box::new(NodeReport {
-            record: self.state.record(),
-            responding,
             catalogue: rows
                 .map(|row| {
                     (
@@ -136,6 +129,7 @@ impl RecoveryService {
                 })
                 .collect(),
             replicas,
+            ..NodeReport::new(self.state.record(), responses)
         })))
     }
 
@@ -162,7 +156,7 @@ impl RecoveryService {
                 let values = decode_values(reply).ok_or(ExecutionError::UnexpectedResponse)?;
                 let from = slots.from;
                 slots.from = from.plus(values.len() as u64);
-                write(chosen_records(from, values)).await?;
+                write(installation.page_records(attempt, from, values)).await?;
             }
         }
         write(installation.final_records()).await

@@ -41,6 +41,11 @@ fn rule(region: &str) -> PlacementRule {
 fn the_encodings_are_stable() {
     assert_eq!(RecoveryCommand::NoLoss.encode()[..], [8, 0x7e, 0]);
     assert_eq!(possible_loss()[..], [8, 0x7e, 1, 0]);
+    assert_eq!(
+        RecoveryCommand::SkipRevisions { count: 3 }.encode()[..],
+        [9, 0x7e, 2, 6]
+    );
+    assert_eq!(RecoveryCommand::decode(&[8, 0x7e, 2, 6]), None);
     assert_eq!(RecoveryCommand::decode(&put("a", 0).encode()), None);
 }
 
@@ -71,6 +76,40 @@ fn possible_loss_ends_watches_and_old_reads_but_keeps_keys_and_leases() {
     let new = [50, JUMP + 3].map(|start| watch(&mut hub, start));
     apply(&mut store, &put("b", 0));
     assert_eq!(new.map(|open| events(&mut hub, &open)), [None, Some(1)]);
+}
+
+#[test]
+fn the_commands_after_a_skip_get_new_revisions_in_the_same_slot() {
+    let mut store = store_after(&[put("a", 0)]);
+    let mut hub = store.hub(WatchLimits::default());
+    let open = watch(&mut hub, 3);
+    let id = CommandId {
+        origin: NodeId(2),
+        boot: 1,
+        sequence: 1,
+    };
+    let vote = Batch::pack(&[Logged {
+        id,
+        payload: put("b", 0).encode(),
+    }]);
+    let last = Batch::pack(&[Logged {
+        id: RecoveryCommand::id(7),
+        payload: possible_loss(),
+    }]);
+    for (slot, batch) in [(2, RecoveryCommand::skip_revisions_before(7, JUMP, &vote)), (3, last)] {
+        let entry = Entry {
+            slot: Slot(slot),
+            value: Value::Commands(batch),
+        };
+        store.apply([&entry], |_| false, |_, _| ()).expect("memory");
+        let keys = read_all(&store, 0, 0).expect("a read").kvs;
+        assert_eq!(Vec::from_iter(keys.iter().map(|kv| kv.mod_revision)), [2, JUMP + 3]);
+        assert_eq!(read_all(&store, 3, 0), Err(KvError::Compacted.to_string()));
+    }
+    assert_eq!(
+        (events(&mut hub, &open), store.progress().revision.0),
+        (None, 2 * JUMP + 3)
+    );
 }
 
 #[test]
@@ -121,6 +160,9 @@ fn possible_loss_invalidates_logins_and_earlier_authorizations() {
     ];
     let mut store = store_after(&changes.map(Command::Auth));
     let before = store.reader().auth();
+    // The votes that follow this command were authorized before it.
+    apply_payload(&mut store, RecoveryCommand::SkipRevisions { count: JUMP }.encode());
+    assert_eq!(store.reader().auth().revision, before.revision);
     apply_payload(&mut store, possible_loss());
     let after = reopened(&store).reader().auth();
     assert_eq!((after.enabled, after.revision), (true, before.revision + JUMP as u64));

@@ -83,7 +83,7 @@ impl FaultFocus {
                 | CoreMutant::OwnVotesHeard,
             ) => &[Leases, LocalReads, LongReadLeases],
             Mutant::Core(CoreMutant::SnapshotSourcePinned) => &[Snapshots],
-            Mutant::Control(ControlMutant::RecoveryIgnoresChange) => &[Changes],
+            Mutant::Control(ControlMutant::RecoveryIgnoresChange | ControlMutant::RecoveryIgnoresPending) => &[Changes],
             Mutant::Control(ControlMutant::RecoveryTrustsDamage) => &[OldDisks],
             Mutant::ClockReadEarly => &[Leases, Pauses],
             Mutant::Core(CoreMutant::CanvassUntold) => &[Changes],

@@ -15,6 +15,8 @@ pub(crate) struct RecoveryPlan {
     pub(crate) faulty_commands: u64,
     /// Whether a survivor is down before the outage, while the others trim their journals.
     pub(crate) has_lagging_survivor: bool,
+    /// Whether the cluster loses a quorum again after the rejoin.
+    pub(crate) has_second_outage: bool,
     /// A survivor or the coordinator crashes at a step.
     pub(crate) crash: u32,
     /// A call takes several election timeouts.
@@ -30,8 +32,15 @@ pub(crate) struct RecoveryPlan {
 impl RecoveryPlan {
     /// Returns whether a mutant shows only in a recovery on running nodes.
     pub(super) fn is_needed_by(mutant: Mutant) -> bool {
-        matches!(mutant.rule(), "R13" | "R14" | "R15" | "R16" | "R17")
-            || mutant == Mutant::Control(ControlMutant::RecoveryDropsVotes)
+        matches!(mutant.rule(), "R13" | "R14" | "R15" | "R16" | "R17" | "R18" | "R20")
+            || matches!(
+                mutant,
+                Mutant::Control(
+                    ControlMutant::RecoveryDropsVotes
+                        | ControlMutant::RecoveryMixesHistories
+                        | ControlMutant::RecoveryTrustsExcluded
+                )
+            )
     }
 }
 
@@ -45,7 +54,7 @@ impl Plan {
         };
         match mutant {
             Mutant::Control(ControlMutant::RecoveryIgnoresLeases) => plan = plan.with_local_reads(),
-            Mutant::Control(ControlMutant::RecoverySealUnchecked) => {
+            Mutant::Control(ControlMutant::RecoverySealUnchecked | ControlMutant::RecoveryIgnoresReturned) => {
                 (faults.crash, faults.early_healing) = (150, 1000);
             }
             // The ledger lacks the votes that a recovery has replaced, and the proposals of excluded nodes. That alone
@@ -106,6 +115,7 @@ impl Plan {
             concurrency: *random.pick(&[0, 300, 800]),
             further_loss: *random.pick(&[0, 0, 300]),
             early_healing: *random.pick(&[0, 0, 700]),
+            has_second_outage: random.chance(300),
         });
         self
     }

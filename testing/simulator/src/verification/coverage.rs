@@ -358,6 +358,14 @@ counted! {
         AttemptSuperseded = "one of two concurrent attempts was refused",
         /// A lost node responded to a survey.
         LostNodeResponded = "a lost node responded to a survey",
+        /// A lost node responded while an earlier attempt was unfinished.
+        LostNodeReturned = "a lost node returned after an interrupted recovery",
+        /// A command reported the possible loss of an earlier recovery.
+        EarlierLossReported = "a recovery reported an earlier loss",
+        /// A recovery gave new revisions to uncertain votes.
+        RevisionsSkipped = "a recovery skipped revisions before its votes",
+        /// The cluster lost a quorum again after a rejoin.
+        SecondOutage = "a quorum was lost again after a rejoin",
         /// A running lost node was fenced.
         LostNodeFenced = "a running lost node was fenced",
         /// A surviving leader was asked to demote the lost nodes.

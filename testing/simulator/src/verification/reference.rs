@@ -112,7 +112,10 @@ impl ReferenceStore {
         } else if GoalCommand::decode(payload).is_some() || DeletionCommand::decode(payload).is_some() {
             Ok(Reply::Keyspace(None))
         } else if let Some(command) = RecoveryCommand::decode(payload) {
-            if command != RecoveryCommand::NoLoss {
+            if let RecoveryCommand::SkipRevisions { count } = command {
+                self.now.revision += count;
+                self.now.compacted = self.now.revision;
+            } else if command != RecoveryCommand::NoLoss {
                 self.now.revision += i64::from(RecoveryCommand::REVISION_JUMP);
                 self.now.compacted = self.now.revision;
                 self.users.jump(RecoveryCommand::REVISION_JUMP);

@@ -2,7 +2,9 @@
 
 use super::ExpectedResult::Killed;
 use super::{CatalogueEntry, Chapter};
-use crate::verification::checker::Property::{Claims, RecoveryJump, RecoveryVerdict, Stale};
+use crate::verification::checker::Property::{
+    Claims, RecoveryJump, RecoveryProbe, RecoveryVerdict, RevisionValue, Stale,
+};
 
 pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
     title: "Recovery from a lost quorum",
@@ -72,6 +74,13 @@ pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
             expected: Killed(RecoveryVerdict),
         },
         CatalogueEntry {
+            name: "recovery-hides-loss",
+            title: "A loss that nobody has seen",
+            change: "A recovery does not report the possible loss of a finished one.",
+            outcome: "The first command has failed before it printed its verdict, and the second one says that nothing is lost.",
+            expected: Killed(RecoveryVerdict),
+        },
+        CatalogueEntry {
             name: "recovery-seal-volatile",
             title: "A seal that a restart removes",
             change: "A survivor that restarts during a recovery runs the sealed logs.",
@@ -98,6 +107,48 @@ pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
             change: "Revisions do not jump after a recovery that may lose writes.",
             outcome: "Clients have seen revisions that now name other writes, so their watches and comparisons miss changes.",
             expected: Killed(RecoveryJump),
+        },
+        CatalogueEntry {
+            name: "recovery-ignores-returned",
+            title: "A working majority is fenced",
+            change: "A recovery ignores a lost node that responds from another generation.",
+            outcome: "The lost nodes have returned after an interrupted attempt, and the repeated command discards their writes.",
+            expected: Killed(RecoveryProbe),
+        },
+        CatalogueEntry {
+            name: "recovery-mixes-histories",
+            title: "Disks from both sides",
+            change: "A recovery merges disks that an earlier one has separated.",
+            outcome: "They have different values in the same slots.",
+            expected: Killed(RecoveryVerdict),
+        },
+        CatalogueEntry {
+            name: "recovery-trusts-excluded",
+            title: "A fenced disk as evidence",
+            change: "A recovery takes the absence of a vote on an excluded disk as evidence.",
+            outcome: "The cluster has committed without that disk since its last recovery.",
+            expected: Killed(RecoveryVerdict),
+        },
+        CatalogueEntry {
+            name: "recovery-trusts-empty",
+            title: "An empty disk as evidence",
+            change: "A recovery takes the absence of a vote on an empty disk as evidence.",
+            outcome: "The node has voted on the disk that it has lost.",
+            expected: Killed(RecoveryVerdict),
+        },
+        CatalogueEntry {
+            name: "recovery-ignores-pending",
+            title: "Unaffected until the next election",
+            change: "A log counts as unaffected although its survivors have voted for a configuration in which they lack a quorum.",
+            outcome: "That change is chosen, so the log stops, and the lost nodes may have committed by themselves.",
+            expected: Killed(RecoveryVerdict),
+        },
+        CatalogueEntry {
+            name: "recovery-reuses-revisions",
+            title: "One revision with two values",
+            change: "A recovery applies uncertain votes before the revision jumps.",
+            outcome: "The lost nodes have acknowledged another write under the same revision, so a compare-and-swap overwrites a value that its client has never seen.",
+            expected: Killed(RevisionValue),
         },
     ],
 };

@@ -137,6 +137,10 @@ counted! {
         RecoveryFence = "R14 exactly the lost disks are fenced",
         /// R17: a revision that a recovery has lost is never used again.
         RecoveryJump = "R17 lost revisions are not reused",
+        /// R18: no recovery begins while a lost node responds.
+        RecoveryProbe = "R18 responding nodes are not fenced",
+        /// R20: a revision names the same changes before and after a recovery.
+        RevisionValue = "R20 one value for each revision",
     }
 }
 

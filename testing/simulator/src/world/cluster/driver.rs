@@ -20,6 +20,9 @@ use super::control_requests::VOTE_CHECK;
 use super::event::{Event, NodeEvent};
 use super::{Cluster, RunPhase};
 
+/// The number of events that wait for a paused process before its peers' messages are lost, as with a full send queue.
+const MAX_WAITING_EVENTS: usize = 20_000;
+
 impl Cluster {
     /// Handles an event at a node.
     pub(super) fn on_node_event(&mut self, host: NodeIndex, boot: Option<u64>, what: NodeEvent) -> CheckResult {
@@ -31,7 +34,12 @@ impl Cluster {
             return Ok(());
         }
         if node.paused {
-            node.waiting.push_back((boot, what));
+            match what {
+                NodeEvent::Deliver { from, .. } if node.waiting.len() >= MAX_WAITING_EVENTS => {
+                    self.report_loss_after(self.now + self.plan.tuning.heartbeat_interval, from, host);
+                }
+                what => node.waiting.push_back((boot, what)),
+            }
             return Ok(());
         }
         if node.process.is_none() {

@@ -138,7 +138,7 @@ impl Cluster {
         self.report_loss_after(self.now, one, other);
     }
 
-    fn report_loss_after(&mut self, after: TrueTime, one: NodeIndex, other: NodeIndex) {
+    pub(super) fn report_loss_after(&mut self, after: TrueTime, one: NodeIndex, other: NodeIndex) {
         for (host, peer) in [(one, other), (other, one)] {
             if let Some(at) = self.network.schedule_loss_report(after, host, peer) {
                 let what = NodeEvent::ConnectionLost { peer };

@@ -303,14 +303,16 @@ impl Cluster {
 
     /// Starts the clients, the faults and the leadership controllers.
     fn begin_load(&mut self) {
-        for client in 0..self.plan.load.clients {
-            let host = self.random_host();
-            self.clients.push(Client::random(host));
-            self.schedule_operation(client);
-        }
+        (0..self.plan.load.clients).for_each(|_| self.add_random_client());
         self.start_lease_clients();
         self.start_faults();
         self.start_leadership();
+    }
+
+    fn add_random_client(&mut self) {
+        let host = self.random_host();
+        self.clients.push(Client::random(host));
+        self.schedule_operation(self.clients.len() - 1);
     }
 
     /// Updates the trace for the TLA+ model, if one was requested.
@@ -421,7 +423,7 @@ impl Cluster {
     /// state. A node that had the value before its disk was damaged also counts, because the cluster is designed to
     /// survive such damage.
     fn holders(&self) -> impl Fn(Slot) -> NodeSet + '_ {
-        |slot| holders(&self.nodes, &self.oracle, slot)
+        |slot| holders(&self.nodes, &self.oracle, slot) | self.overwritten_votes(slot)
     }
 
     /// Gives a process an input. [`Cluster::drain`] performs the resulting outputs.

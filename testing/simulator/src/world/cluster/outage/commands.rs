@@ -6,7 +6,7 @@ use std::time::Duration;
 use control::recovery::{
     Coordinator, NodeReport, RecoveryError, RecoveryOrder, RecoveryOutcome, RecoveryRisk, Request, Step, demote_lost,
 };
-use paxos::RiskWaivers;
+use paxos::{RiskWaivers, Slot};
 use quorum::{NodeId, NodeSet};
 
 use super::verdict::PlannedLog;
@@ -27,6 +27,10 @@ pub(super) const WAIVERS: RiskWaivers = RiskWaivers {
 /// A running command.
 pub(super) struct Attempt {
     pub(super) host: NodeIndex,
+    /// The lost nodes that have run, and were reachable, when a survivor made its report.
+    pub(super) responding: Vec<NodeIndex>,
+    /// The possible loss of the recoveries that had finished when the command began.
+    earlier_loss: Option<i64>,
     survivors: NodeSet,
     coordinator: Coordinator,
     awaited: NodeSet,
@@ -81,6 +85,8 @@ impl Cluster {
         });
         let attempt = Attempt {
             host,
+            responding: Vec::new(),
+            earlier_loss: self.outage.possible_loss_after,
             survivors,
             coordinator,
             awaited: NodeSet::EMPTY,
@@ -137,10 +143,16 @@ impl Cluster {
         let Some(attempt) = self.outage.attempts.get_mut(&id) else {
             return Ok(());
         };
-        let (host, survivors) = (attempt.host, attempt.survivors);
+        let (host, survivors, earlier_loss) = (attempt.host, attempt.survivors, attempt.earlier_loss);
         match attempt.coordinator.advance(&std::mem::take(&mut attempt.reports)) {
             Ok(Step::Send(requests)) if requests.is_empty() => self.advance_attempt(id),
             Ok(Step::Send(requests)) => {
+                ensure!(
+                    attempt.responding.is_empty(),
+                    RecoveryProbe,
+                    "attempt {id} goes on although {:?} respond",
+                    attempt.responding
+                );
                 attempt.awaited = requests.keys().map(|node| NodeIndex::of(*node).0).collect();
                 if let Some(Request::Install(_, logs)) = requests.values().next() {
                     let planned = PlannedLog::new(attempt.coordinator.clone(), &logs[&LOG]);
@@ -155,6 +167,7 @@ impl Cluster {
             }
             Ok(Step::Done(outcome)) => {
                 self.outage.attempts.remove(&id);
+                self.check_reported_loss(&outcome.keyspaces[0], earlier_loss)?;
                 self.on_command_done(&outcome, survivors)
             }
             Err(error) => {
@@ -205,6 +218,10 @@ impl Cluster {
                 self.tally.coverage.hit(CoveragePoint::LostNodeResponded);
                 self.outage.is_partitioned = true;
             }
+            RecoveryError::LostNodeReturned(_) => {
+                self.tally.coverage.hit(CoveragePoint::LostNodeReturned);
+                self.outage.is_partitioned = true;
+            }
             // Reports from different times can show different generations. If that lasts, no command succeeds.
             RecoveryError::Concurrent | RecoveryError::OtherGeneration(_) => {}
             RecoveryError::NoDefault | RecoveryError::InvalidMembers(_) => {
@@ -215,11 +232,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns whether a survivor that was always a member has a state, and a journal that no other one has trimmed past.
+    /// Returns whether a survivor that was always a member has data, and a journal that no other one has trimmed past.
     fn has_complete_survivor(&self) -> bool {
         let survivors = self.outage.survivors();
         let trimmed = hosts(survivors).map(|host| self.nodes[host.index()].disk.pending_trim());
-        let trimmed = trimmed.max().unwrap_or_default();
+        let trimmed = trimmed.max().unwrap_or_default().max(Slot(1));
         let complete =
             self.nodes_where(|node| !node.lacks_state() && node.disk.store().chosen.max(node.flushed) >= trimmed);
         !(complete & survivors & self.oracle.ledger().permanent_members()).is_empty()

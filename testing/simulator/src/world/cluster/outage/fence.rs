@@ -64,7 +64,8 @@ impl Cluster {
         }
         if self.are_connected(from, to) {
             if self.responds(to) {
-                self.report_loss(from, to);
+                // The transport waits before it dials a peer again that has rejected it.
+                self.report_loss_after(self.now + self.plan.tuning.heartbeat_interval, from, to);
             }
             self.pass_record(to, from)?;
         } else if self.outage.lost.contains(from.0) {

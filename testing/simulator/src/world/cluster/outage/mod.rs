@@ -1,4 +1,4 @@
-//! Runs that lose a quorum, and recover from that with the procedure of [`control::recovery`] (R11 to R17).
+//! Runs that lose a quorum, and recover from that with the procedure of [`control::recovery`] (R11 to R20).
 //!
 //! | module | content |
 //! |---|---|
@@ -6,11 +6,15 @@
 //! | [`survivors`] | the executor of each participant |
 //! | [`fence`] | the partition, and the handshakes between generations |
 //! | [`verdict`] | compares the recovered log with the ledger, which then follows it |
+//! | [`revisions`] | compares the revisions of all histories |
+//! | [`offline`] | merges the disks of both sides |
 //! | [`rejoin`] | the return of the lost nodes |
 
 mod commands;
 mod fence;
+mod offline;
 mod rejoin;
+mod revisions;
 mod survivors;
 mod verdict;
 
@@ -23,6 +27,7 @@ use quorum::NodeSet;
 use test_common::random::{Random, RandomStream};
 
 use self::commands::Attempt;
+use self::revisions::ServedRevisions;
 use self::verdict::PlannedLog;
 use super::event::{Event, NodeEvent};
 use super::{Cluster, RunPhase};
@@ -71,6 +76,8 @@ pub(super) struct Outage {
     halted: NodeSet,
     /// The nodes that run without their core.
     sealed: NodeSet,
+    /// The nodes whose journals a recovery with possible loss has written, but not released yet.
+    overwritten: NodeSet,
     is_partitioned: bool,
     /// The latest messages from lost nodes, which arrive when the partition heals.
     held: VecDeque<Event>,
@@ -81,6 +88,9 @@ pub(super) struct Outage {
     released: Vec<u64>,
     /// The highest slot that each node has applied in the outage.
     applied: Vec<Slot>,
+    served: ServedRevisions,
+    /// The lowest revision after which a recovery since the last rejoin may have lost writes.
+    possible_loss_after: Option<i64>,
     has_succeeded: bool,
     /// Whether no survivor has a complete copy.
     is_hopeless: bool,
@@ -95,6 +105,7 @@ impl Outage {
             lost: NodeSet::EMPTY,
             halted: NodeSet::EMPTY,
             sealed: NodeSet::EMPTY,
+            overwritten: NodeSet::EMPTY,
             is_partitioned: false,
             held: VecDeque::new(),
             attempts: BTreeMap::new(),
@@ -102,6 +113,8 @@ impl Outage {
             planned: BTreeMap::new(),
             released: Vec::new(),
             applied: vec![Slot::ZERO; plan.nodes()],
+            served: ServedRevisions::default(),
+            possible_loss_after: None,
             has_succeeded: false,
             is_hopeless: false,
         }
@@ -128,6 +141,37 @@ fn hosts(nodes: NodeSet) -> impl Iterator<Item = NodeIndex> {
 impl Cluster {
     /// Executes the rest of a run after its first faults.
     pub(super) fn run_outage(&mut self) -> CheckResult {
+        let faults = self.outage.faults;
+        if self.recover_and_rejoin()? && faults.has_second_outage {
+            self.resume_faults(faults)?;
+            self.recover_and_rejoin()?;
+        }
+        if self.outage.is_hopeless {
+            self.tally.coverage.hit(CoveragePoint::NoCopySurvived);
+            return Ok(());
+        }
+        self.check_revisions()?;
+        self.run_final_checks()
+    }
+
+    /// Starts the clients and the faults again after a rejoin.
+    fn resume_faults(&mut self, faults: RecoveryPlan) -> CheckResult {
+        self.tally.coverage.hit(CoveragePoint::SecondOutage);
+        self.outage.faults = RecoveryPlan {
+            faulty_commands: self.outage.last_attempt + faults.faulty_commands,
+            ..faults
+        };
+        (self.phase, self.outage.has_succeeded) = (RunPhase::Faults, false);
+        self.outage.overwritten = NodeSet::EMPTY;
+        self.outage.held.clear();
+        self.outage.applied.fill(Slot::ZERO);
+        (0..self.plan.load.clients).for_each(|_| self.add_random_client());
+        self.start_faults();
+        self.run_under_faults()
+    }
+
+    /// Runs one outage. Returns whether lost nodes have rejoined at its end.
+    fn recover_and_rejoin(&mut self) -> Result<bool, Violation> {
         self.begin_outage()?;
         self.run_stage("a recovery has succeeded", |cluster| cluster.outage.has_succeeded)?;
         self.run_under_faults()?;
@@ -141,11 +185,9 @@ impl Cluster {
         self.probe();
         self.run_stage("every survivor has served a write and a read", is_recovered)?;
         if self.outage.is_hopeless {
-            self.tally.coverage.hit(CoveragePoint::NoCopySurvived);
-            return Ok(());
+            return Ok(false);
         }
-        self.rejoin_lost()?;
-        self.run_final_checks()
+        self.rejoin_lost()
     }
 
     fn run_stage(&mut self, what: &str, is_done: impl Fn(&Cluster) -> bool) -> CheckResult {
@@ -159,7 +201,7 @@ impl Cluster {
     /// Loses random nodes until the others lack a quorum, or only one is left.
     fn begin_outage(&mut self) -> CheckResult {
         let lagging = self.let_node_lag()?;
-        for host in hosts(self.nodes_where(|node| node.shut_down)) {
+        for host in hosts(self.nodes_where(|node| node.shut_down) | self.outage.halted) {
             self.lose(host)?;
         }
         while self.outage.survivors().len() > 1
@@ -179,10 +221,10 @@ impl Cluster {
         if !self.outage.faults.has_lagging_survivor {
             return Ok(NodeSet::EMPTY);
         }
-        let host = self.outage.pick(self.outage.survivors());
+        let host = self.outage.pick(self.outage.survivors().minus(self.outage.halted));
         self.halt(host)?;
         self.run_under_faults()?;
-        self.outage.halted = NodeSet::EMPTY;
+        self.outage.halted = self.outage.halted.minus(host.set());
         self.restart(host)?;
         Ok(host.set())
     }

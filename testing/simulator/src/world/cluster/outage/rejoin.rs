@@ -1,13 +1,13 @@
 //! The lost members return on empty disks, and get their roles and the quorum system back.
 
-use control::recovery::{Participant, PeerRecordEffect, RecoveryRecord, readmit, restore};
+use control::recovery::{Participant, PeerRecordEffect, RecoveryPhase, RecoveryRecord, readmit, restore};
 use control::system_chooser::SystemChooser;
 use quorum::{Configuration, NodeSet};
 
 use super::commands::{WAIVERS, node_ids};
 use super::{LOG, hosts};
 use crate::node_index::NodeIndex;
-use crate::verification::checker::{CheckResult, ensure};
+use crate::verification::checker::{CheckResult, Violation, ensure};
 use crate::verification::coverage::CoveragePoint;
 use crate::world::cluster::Cluster;
 
@@ -15,7 +15,8 @@ use crate::world::cluster::Cluster;
 const MAX_CHANGE_REQUESTS: u32 = 400;
 
 impl Cluster {
-    pub(super) fn rejoin_lost(&mut self) -> CheckResult {
+    /// Returns whether any node has rejoined.
+    pub(super) fn rejoin_lost(&mut self) -> Result<bool, Violation> {
         self.run_stage("the survivors have both quorums, and no command runs", |cluster| {
             let quorums = cluster.oracle.ledger().quorums(paxos::Slot(u64::MAX));
             quorums.can_make_progress(cluster.live_set)
@@ -24,15 +25,18 @@ impl Cluster {
                 && cluster.is_settled()
         })?;
         let survivor = self.outage.pick(self.outage.survivors());
-        let Some(record) = self.outage.participants[survivor.index()].record().cloned() else {
-            return Ok(());
+        let record = self.outage.participants[survivor.index()].record().cloned();
+        // The survivors may have needed no recovery in this outage.
+        let Some(record) = record.filter(|record| record.phase != RecoveryPhase::Rejoined) else {
+            return Ok(false);
         };
+        self.check_offline_recovery(&record)?;
         let returning: NodeSet = hosts(std::mem::take(&mut self.outage.lost))
             .filter(|host| self.oracle.ledger().is_in_newest(*host))
             .map(|host| host.0)
             .collect();
         if returning.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
         // No message of an old disk may arrive once its node has the new generation.
         for host in NodeIndex::all(self.nodes.len()).filter(|host| !self.live_set.contains(host.0)) {
@@ -45,7 +49,22 @@ impl Cluster {
         self.run_stage("the lost nodes have caught up", Cluster::is_settled)?;
         self.change_to(|present| restore(present, &record.logs[&LOG], &nodes, &SystemChooser::default()).ok()?)?;
         self.tally.coverage.hit(CoveragePoint::LostNodesRejoined);
-        self.run_probes("every node has served a write and a read after the rejoin")
+        for host in NodeIndex::all(self.nodes.len()) {
+            if self.live_set.contains(host.0) {
+                let ended = self.outage.participants[host.index()].advance(record.id(), RecoveryPhase::Rejoined);
+                ensure!(
+                    ended.is_ok(),
+                    RecoveryFence,
+                    "{host} runs without the record of the recovery"
+                );
+            } else {
+                // It is no member, so it has not rejoined.
+                self.halt(host)?;
+            }
+        }
+        self.outage.possible_loss_after = None;
+        self.run_probes("every node has served a write and a read after the rejoin")?;
+        Ok(true)
     }
 
     fn replace_fenced_disk(&mut self, host: NodeIndex, record: &RecoveryRecord) -> CheckResult {

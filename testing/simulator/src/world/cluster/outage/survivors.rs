@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use control::recovery::{Installation, NodeReport, Participant, ReplicaSummary, Request, chosen_records};
+use control::recovery::{Installation, NodeReport, Participant, ProbeResponse, ReplicaSummary, Request};
 use paxos::{Record, Write, WriteId};
 use quorum::NodeId;
 
@@ -115,7 +115,7 @@ impl Cluster {
             return Ok(());
         }
         self.follow_participant(host)?;
-        let report = probed.map(|lost| self.report(host, lost));
+        let report = probed.map(|lost| self.report(id, host, &lost));
         self.respond(id, host, report, point)
     }
 
@@ -144,14 +144,19 @@ impl Cluster {
         Ok(())
     }
 
-    fn report(&self, host: NodeIndex, mut lost: BTreeSet<NodeId>) -> NodeReport {
-        let participant = &self.outage.participants[host.index()];
-        lost.retain(|node| self.responds(NodeIndex::of(*node)) && self.accepts(host, NodeIndex::of(*node)));
+    fn report(&mut self, id: u64, host: NodeIndex, lost: &BTreeSet<NodeId>) -> NodeReport {
+        let lost = lost.iter().copied().map(NodeIndex::of);
+        let responding = Vec::from_iter(lost.filter(|other| self.responds(*other) && self.are_connected(host, *other)));
+        if let Some(attempt) = self.outage.attempts.get_mut(&id) {
+            attempt.responding.extend(&responding);
+        }
+        let participant = |host: NodeIndex| &self.outage.participants[host.index()];
+        let responses = responding
+            .into_iter()
+            .map(|other| (other.node(), ProbeResponse::Running(participant(other).generation())));
         NodeReport {
-            record: participant.record().cloned(),
-            responding: lost,
-            catalogue: BTreeMap::new(),
             replicas: BTreeMap::from([(LOG, self.summarize(host))]),
+            ..NodeReport::new(participant(host).record().cloned(), responses.collect())
         }
     }
 
@@ -180,6 +185,9 @@ impl Cluster {
 
     /// Makes the next atomic write of an installation, and schedules the rest.
     fn install_page(&mut self, id: u64, host: NodeIndex, mut rest: Installation) -> CheckResult {
+        if self.outage.planned[&id].verdict.possible_loss_after().is_some() {
+            self.outage.overwritten.insert(host.0);
+        }
         if let Some(slot) = rest.trim.take() {
             self.tally.coverage.hit(CoveragePoint::SurvivorNeededSnapshot);
             let trim = DiskJob::Trim(paxos::Slot(slot));
@@ -197,7 +205,7 @@ impl Cluster {
             let (from, values) = (source.from, values.unwrap_or_default());
             source.from = from.plus(values.len() as u64);
             rest.sources.retain(|source| source.from <= source.to);
-            self.write_journal(host, chosen_records(from, values));
+            self.write_journal(host, rest.page_records(id, from, values));
         } else {
             self.write_journal(host, rest.final_records());
             return self.respond(id, host, None, Some(CoveragePoint::CrashedAfterInstall));

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use control::recovery::{Coordinator, Installation, KeyspaceVerdict, RecoveryPhase, Step};
-use paxos::{Record, Slot, Value};
+use control::recovery::{Coordinator, Installation, KeyspaceOutcome, KeyspaceVerdict, RecoveryPhase, Step};
+use paxos::{Batch, Record, Slot, Value};
 use quorum::NodeSet;
+use storage::machine::RecoveryCommand;
 
 use super::hosts;
 use crate::node_index::NodeIndex;
@@ -20,7 +21,7 @@ use crate::world::cluster::Cluster;
 /// What an attempt installs, and what it tells the administrator if it completes.
 #[derive(Copy, Clone)]
 pub(super) struct PlannedLog {
-    verdict: KeyspaceVerdict,
+    pub(super) verdict: KeyspaceVerdict,
     end: Slot,
 }
 
@@ -44,6 +45,14 @@ impl PlannedLog {
     }
 }
 
+/// R20: returns the vote from which a recovery has made `value`, if it has added a command to it.
+fn original_vote(value: &Value) -> Option<Value> {
+    let Value::Commands(batch) = value else { return None };
+    let first = RecoveryCommand::decode(&batch.iter().next()?.payload)?;
+    let is_marked = matches!(first, RecoveryCommand::SkipRevisions { .. });
+    is_marked.then(|| Value::Commands(Batch::pack(&Vec::from_iter(batch.iter().skip(1)))))
+}
+
 impl Cluster {
     /// Does nothing unless `host` is the first node to learn that its recovery has finished.
     pub(super) fn check_release(&mut self, host: NodeIndex) -> CheckResult {
@@ -56,6 +65,7 @@ impl Cluster {
         self.outage.released.clone_from(&record.generation);
         let survivors: NodeSet = record.survivors.iter().map(|node| NodeIndex::of(*node).0).collect();
         let lost = NodeSet::first(self.nodes.len() as u8).minus(survivors);
+        self.outage.overwritten = self.outage.overwritten & lost;
         let may_lose = planned.verdict != KeyspaceVerdict::NoLoss;
         if may_lose {
             hosts(lost).try_for_each(|host| self.halt(host))?;
@@ -71,7 +81,18 @@ impl Cluster {
                 planned.end, planned.verdict
             )
         });
-        self.oracle.filter(self.check_kept(planned.verdict, kept, survivors))?;
+        let has_commands = |(slot, value): &(u64, &Value)| {
+            is_kept(&(*slot, value)) || original_vote(value).is_some_and(|vote| is_kept(&(*slot, &vote)))
+        };
+        let renumbered = Slot((1..).zip(&log).take_while(has_commands).count() as u64);
+        self.oracle
+            .filter(self.check_kept(planned.verdict, kept, renumbered, survivors))?;
+        self.tally
+            .coverage
+            .add(CoveragePoint::RevisionsSkipped, u64::from(renumbered > kept));
+        let losses = [self.outage.possible_loss_after, planned.verdict.possible_loss_after()];
+        self.outage.possible_loss_after = losses.into_iter().flatten().min();
+        self.check_revisions()?;
         self.count_recovery(may_lose, kept, lost);
         let (old_revision, has_lost) = (
             self.oracle.reference().revision().0,
@@ -83,6 +104,42 @@ impl Cluster {
             self.forget_history_after(kept);
             self.oracle.filter(self.check_jump(kept, old_revision))?;
         }
+        Ok(())
+    }
+
+    /// Returns the voters for the chosen value of `slot` whose votes a recovery with possible loss may have replaced. The
+    /// lost side can still acknowledge that slot, and the verdict about it is checked at the release.
+    pub(in crate::world::cluster) fn overwritten_votes(&self, slot: Slot) -> NodeSet {
+        let ledger = self.oracle.ledger();
+        let has_voted = |host: &NodeIndex| {
+            ledger
+                .chosen(slot)
+                .is_some_and(|value| ledger.ever_voted(*host, slot, value))
+        };
+        hosts(self.outage.overwritten)
+            .filter(has_voted)
+            .map(|host| host.0)
+            .collect()
+    }
+
+    /// R20: compares the ledger's history with those that recoveries have abandoned.
+    pub(super) fn check_revisions(&mut self) -> CheckResult {
+        let verdict = self.outage.served.add(self.oracle.reference());
+        self.oracle.filter(verdict)
+    }
+
+    /// R15: checks that a command reports the possible loss of the recoveries before it.
+    pub(super) fn check_reported_loss(&mut self, log: &KeyspaceOutcome, earlier: Option<i64>) -> CheckResult {
+        let Some(earlier) = earlier else { return Ok(()) };
+        self.tally.coverage.hit(CoveragePoint::EarlierLossReported);
+        ensure!(
+            log.overall_verdict
+                .possible_loss_after()
+                .is_some_and(|revision| revision <= earlier),
+            RecoveryVerdict,
+            "writes after revision {earlier} may be lost, but a later command says: {}",
+            log.overall_verdict
+        );
         Ok(())
     }
 
@@ -107,8 +164,9 @@ impl Cluster {
         Ok(log)
     }
 
-    /// R11, R12, R15: checks a recovery that keeps the chosen values up to `kept`.
-    fn check_kept(&self, verdict: KeyspaceVerdict, kept: Slot, survivors: NodeSet) -> CheckResult {
+    /// R11, R12, R15: checks a recovery that keeps the chosen values up to `kept`, and their commands, under new
+    /// revisions, up to `renumbered`.
+    fn check_kept(&self, verdict: KeyspaceVerdict, kept: Slot, renumbered: Slot, survivors: NodeSet) -> CheckResult {
         let is_true = match verdict {
             KeyspaceVerdict::PossibleLoss { after_revision } => {
                 self.oracle.reference().revision_at(kept) >= after_revision
@@ -124,9 +182,9 @@ impl Cluster {
         for host in hosts(survivors) {
             let applied = self.outage.applied[host.index()];
             ensure!(
-                applied <= kept,
+                applied <= renumbered,
                 RecoveryVerdict,
-                "{host} has applied slot {applied}, but the recovery keeps only the slots up to {kept}"
+                "{host} has applied slot {applied}, but the recovery keeps only the slots up to {renumbered}"
             );
         }
         Ok(())
