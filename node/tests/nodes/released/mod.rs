@@ -9,6 +9,7 @@
 //! | `82ca8084.tar.xz` | build 82ca8084: large values, a maintenance permit, and keyspaces that are rate-limited, have local reads, were restored or were deleted | journal 4, state 7, commands 5 |
 //! | `b010ee19.tar.xz` | build b010ee19: likewise, with a survival goal, a placement, and the archive of a continuous backup | state 8, commands 6, archive 1 |
 //! | `04ea1173.tar.xz` | build 04ea1173: likewise, with a rollback, tokens and a revoked certificate | state 9, state owner 5, commands 7 |
+//! | `63a90444.tar.xz` | build 63a90444: likewise | up to state 10, commands 8 |
 //! | `empty-0.4.0.snap` | build 04ea1173: a backup of slot 0 | backups 1 |
 //!
 //! The first log contains a change of the quorum system and a change of a role, and its store is compacted at revision 77.
@@ -128,6 +129,7 @@ async fn leases_and_users_of_a_release_are_there() {
     assert_leases_and_users("82ca8084", [0x0470_f224_aa35_255e, 0x6f18_4bb6_f5f8_c2be]).await;
     assert_leases_and_users("b010ee19", [0x6291_5c15_b8a1_c78b, 0x7910_15b9_fa68_60d8]).await;
     assert_leases_and_users("04ea1173", [0x1ebc_aad1_36fa_d56f, 0x5ec9_9fc6_a6bc_aa19]).await;
+    assert_leases_and_users("63a90444", [0x7164_eaf5_5e32_d960, 0x76a9_adb2_decc_84f0]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -160,7 +162,7 @@ async fn keyspaces_of_a_release_keep_their_large_values_rate_limit_and_read_mode
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn keyspaces_of_a_release_keep_their_goal_and_placement() {
-    for release in ["b010ee19", "04ea1173"] {
+    for release in ["b010ee19", "04ea1173", "63a90444"] {
         let listed = assert_keyspaces(release, ["orders", "flags", "restored", "goal", "placed"]).await;
         assert!(listed["orders"].write_limit.is_some());
         assert!(listed["flags"].read_everywhere);
@@ -176,6 +178,7 @@ async fn keyspaces_of_a_release_keep_their_goal_and_placement() {
 async fn the_continuous_backup_of_a_release_is_verified_and_restored() {
     assert_archive_restores("b010ee19").await;
     assert_archive_restores("04ea1173").await;
+    assert_archive_restores("63a90444").await;
 }
 
 async fn assert_archive_restores(release: &str) {
