@@ -9,20 +9,19 @@ have_libclang() {
 
 # Installs Debian packages, or says exactly what to install.
 packages() {
-    local install=(apt-get install -y --no-install-recommends "$@")
     if ! command -v apt-get >/dev/null; then
         say "Please install what these Debian packages contain, and run this again: $*"
         exit 1
     fi
     if [ "$(id -u)" = 0 ]; then
         say "installing: $*"
-        apt-get update -qq && DEBIAN_FRONTEND=noninteractive "${install[@]}" >&2
+        .ci/install-packages "$@" >&2
     elif sudo -n true 2>/dev/null; then
         say "installing: $*"
-        sudo apt-get update -qq && sudo DEBIAN_FRONTEND=noninteractive "${install[@]}" >&2
+        sudo .ci/install-packages "$@" >&2
     else
         say "Please run this, then try again:"
-        printf '    sudo apt-get update && sudo %s\n' "${install[*]}" >&2
+        printf '    sudo %q %s\n' "$PWD/.ci/install-packages" "$*" >&2
         exit 1
     fi
 }
@@ -36,11 +35,11 @@ setup_commands() {
     [ ${#missing[@]} = 0 ] || packages "${missing[@]}"
 }
 
-# These tools compute little, and an unoptimised build takes half the time.
+# These tools compute little, and an unoptimised build takes half the time. Further arguments are for `cargo install`.
 setup_cargo_tool() {
     if ! command -v "$1" >/dev/null; then
         say "installing $1"
-        cargo install "$1" --locked --quiet --debug
+        cargo install "$1" --locked --quiet --debug "${@:2}"
     fi
 }
 
@@ -113,6 +112,12 @@ setup_tests() {
     [ ${#missing[@]} = 0 ] || packages "${missing[@]}"
 }
 
+# The test runner. The newest version may need a newer compiler than ours.
+setup_nextest() {
+    setup_commands python3
+    setup_cargo_tool cargo-nextest --version 0.9.143
+}
+
 # A real S3 server, which is not in Debian. The tests look for it in this directory, and then in the path.
 setup_seaweedfs() {
     local version=4.18
@@ -124,7 +129,7 @@ setup_seaweedfs() {
         say "installing SeaweedFS"
         micromamba create --quiet --yes --prefix "$home" --channel conda-forge "seaweedfs=$version" >&2
     else
-        say "LEFT OUT: the tests with an S3 server, because neither weed (SeaweedFS) nor micromamba is in the path"
+        say "There is no S3 server, because neither weed (SeaweedFS) nor micromamba is in the path"
     fi
 }
 

@@ -39,4 +39,14 @@ jobs:
         with:
           path: ~/.cache/synod-rocksdb
           key: rocksdb-${{ runner.os }}-${{ runner.arch }}-${{ steps.rocksdb.outputs.inputs }}-${{ hashFiles('storage/rocksdb/build') }}
-      - run: .ci/run
+      # It installs the S3 server, Kubernetes and actionlint.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      # The tests of power failures and full disks mount a file system, which needs root.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
+        env:
+          # The kubelet of that test needs cgroup v1, and GitHub's runners have only v2.
+          ALLOWED_SKIPS: this machine cannot run Kubernetes
+      # The caches are saved without root.
+      - run: sudo chown -R "$USER" ~/.cargo ~/.cache

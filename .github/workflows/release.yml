@@ -25,6 +25,18 @@ jobs:
     needs: check
     uses: ./.github/workflows/ci.yml
 
+  upgrade:
+    needs: check
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The last release is built from its commit.
+          fetch-depth: 0
+          persist-credentials: false
+      - run: ./dev upgrade-test
+
   compile:
     needs: check
     strategy:
@@ -49,7 +61,7 @@ jobs:
           retention-days: 7
 
   publish:
-    needs: [ci, compile]
+    needs: [ci, upgrade, compile]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:

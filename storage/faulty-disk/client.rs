@@ -21,8 +21,7 @@ impl FaultyDisk {
     /// harness would hide normal output.
     pub(crate) fn mount(cargo: &str, bytes: Option<u64>) -> Option<FaultyDisk> {
         if let Some(reason) = unsupported_reason() {
-            let name = std::thread::current().name().unwrap_or("a test").to_owned();
-            let _ = writeln!(std::io::stderr(), "\n*** SKIPPED: {name}: {reason} ***\n");
+            let _ = writeln!(std::io::stderr(), "LEFT OUT: {reason}");
             return None;
         }
         let binary = build_binary(cargo);

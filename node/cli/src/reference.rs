@@ -41,7 +41,7 @@ const COMMON_OPTIONS: [(&str, &str, &str); 18] = [
 const INTRODUCTION: &str = "\
 # Command reference
 
-<!-- Generated from the help texts in node/cli. To update: UPDATE_DOCS=1 ./dev cargo test --workspace --lib the_command_reference -->
+<!-- Generated from the help texts in node/cli. To update: UPDATE_DOCS=1 ./dev cargo test --release --workspace --lib the_command_reference -->
 
 `synod COMMAND --help` prints the same information. Results go to standard output, and errors to standard
 error. Unless stated otherwise, the exit code is 0 for success and 2 for invalid usage. A flag

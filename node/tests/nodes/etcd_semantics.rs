@@ -155,7 +155,7 @@ async fn a_keyspace_answers_as_etcd_does_beside_a_busy_one() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_recorded_answers_are_etcds() {
     let Some(etcd) = etcd::EtcdProcess::start().await else {
-        eprintln!("etcd is not installed (Debian: etcd-server); the recorded answers are taken as they are");
+        eprintln!("LEFT OUT: etcd is not installed (Debian: etcd-server); the recorded answers are taken as they are");
         return;
     };
     let answers = steps::run(&etcd.endpoint).await;

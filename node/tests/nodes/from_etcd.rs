@@ -34,7 +34,7 @@ type Content = BTreeMap<Vec<u8>, (Vec<u8>, [i64; 4])>;
 async fn a_store_goes_from_etcd_to_synod_and_back_with_all_its_revisions() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let Some(etcd) = EtcdProcess::start().await else {
-        eprintln!("etcd is not installed (Debian: etcd-server, etcd-client)");
+        eprintln!("LEFT OUT: etcd is not installed (Debian: etcd-server, etcd-client)");
         return;
     };
     let old = grpc::connect(&etcd.endpoint).await;

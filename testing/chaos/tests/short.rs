@@ -2,19 +2,18 @@
 
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{PoisonError, RwLock, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
 /// The timeout for every wait in these tests.
 const TEST_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The number of sabotaged clusters that run at a time. They mostly wait for their first violation.
-const CONCURRENT_SABOTAGES: usize = 2;
+/// A run without sabotage must meet the timeouts of its liveness checks, so it runs alone. This lock serves `cargo test`;
+/// `.ci/nextest.toml` has the same rule.
+static MACHINE: RwLock<()> = RwLock::new(());
 
-/// Lets only one test run at a time, because a run without sabotage must meet the timeouts of its liveness checks.
-fn serialize_tests() -> MutexGuard<'static, ()> {
-    static ALONE: Mutex<()> = Mutex::new(());
-    ALONE.lock().unwrap_or_else(PoisonError::into_inner)
+fn serialize_tests() -> RwLockWriteGuard<'static, ()> {
+    MACHINE.write().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn chaos(arguments: &[&str]) -> Command {
@@ -83,79 +82,54 @@ fn keyspaces_survive_the_failures_that_the_cluster_allows() {
     assert!(total("kept") > 5, "{report:#}");
 }
 
-#[test]
-fn every_sabotage_is_detected_and_reported() {
-    let _alone = serialize_tests();
-    let cases = [
-        ("lost-write", &["linearizable", "revisions agree with one order"][..]),
-        (
-            "doubled-append",
-            &["linearizable", "appends happen once", "revisions agree with one order"],
-        ),
-        ("stale-read", &["answers are not older than what was seen before"]),
-        (
-            "rollback",
-            &[
-                "answers are not older than what was seen before",
-                "a revision has one write",
-                "nodes with the same applied slots have the same state",
-                "all watchers receive the same events",
-                "no event is repeated or out of order",
-                "no event is missed",
-                "no lease ends before its time",
-                "a lock is held until it is unlocked or its lease ends",
-            ],
-        ),
-        (
-            "diverged-replica",
-            &["nodes with the same applied slots have the same state"],
-        ),
-        ("missed-event", &["no event is missed"]),
-        ("repeated-event", &["no event is repeated or out of order"]),
-        (
-            "swapped-events",
-            &["no event is repeated or out of order", "no event is missed"],
-        ),
-        ("early-end", &["no lease ends before its time"]),
-        ("kept-key", &["no key of an ended lease stays"]),
-        ("shared-lock", &["no two hold a lock at once"]),
-        (
-            "released-lock",
-            &["a lock is held until it is unlocked or its lease ends"],
-        ),
-        ("forced-leave", &["no automatic action stops a cluster that commits"]),
-        (
-            "lost-tenant-key",
-            &["a keyspace keeps what it acknowledged, or what its backup held"],
-        ),
-        ("early-backup", &["a migration loses no acknowledged write"]),
-        ("kept-replica", &["no node outside the placement has the keyspace"]),
-        ("isolated-region", &["writes resume without an administrator"]),
-        (
-            "full-disk-write",
-            &["linearizable", "appends happen once", "revisions agree with one order"],
-        ),
-        (
-            "hanging-disk-read",
-            &["answers are not older than what was seen before"],
-        ),
-        ("failed-link-read", &["answers are not older than what was seen before"]),
-        (
-            "default-only-verdict",
-            &["a keyspace survives what it was promised to survive"],
-        ),
-    ];
-    let cases = Mutex::new(cases.into_iter());
-    let next_case = || cases.lock().expect("no panic under the lock").next();
-    std::thread::scope(|scope| {
-        for _ in 0..CONCURRENT_SABOTAGES {
-            scope.spawn(|| std::iter::from_fn(next_case).for_each(assert_detected));
-        }
-    });
+/// One test for each kind of sabotage, with the properties that it may violate first.
+mod sabotage_is_detected {
+    macro_rules! tests {
+        ($($kind:ident: $properties:expr,)*) => {$(
+            #[test]
+            fn $kind() {
+                super::assert_detected(&stringify!($kind).replace('_', "-"), &$properties);
+            }
+        )*};
+    }
+
+    tests! {
+        lost_write: ["linearizable", "revisions agree with one order"],
+        doubled_append: ["linearizable", "appends happen once", "revisions agree with one order"],
+        stale_read: ["answers are not older than what was seen before"],
+        rollback: [
+            "answers are not older than what was seen before",
+            "a revision has one write",
+            "nodes with the same applied slots have the same state",
+            "all watchers receive the same events",
+            "no event is repeated or out of order",
+            "no event is missed",
+            "no lease ends before its time",
+            "a lock is held until it is unlocked or its lease ends",
+        ],
+        diverged_replica: ["nodes with the same applied slots have the same state"],
+        missed_event: ["no event is missed"],
+        repeated_event: ["no event is repeated or out of order"],
+        swapped_events: ["no event is repeated or out of order", "no event is missed"],
+        early_end: ["no lease ends before its time"],
+        kept_key: ["no key of an ended lease stays"],
+        shared_lock: ["no two hold a lock at once"],
+        released_lock: ["a lock is held until it is unlocked or its lease ends"],
+        forced_leave: ["no automatic action stops a cluster that commits"],
+        lost_tenant_key: ["a keyspace keeps what it acknowledged, or what its backup held"],
+        early_backup: ["a migration loses no acknowledged write"],
+        kept_replica: ["no node outside the placement has the keyspace"],
+        isolated_region: ["writes resume without an administrator"],
+        full_disk_write: ["linearizable", "appends happen once", "revisions agree with one order"],
+        hanging_disk_read: ["answers are not older than what was seen before"],
+        failed_link_read: ["answers are not older than what was seen before"],
+        default_only_verdict: ["a keyspace survives what it was promised to survive"],
+    }
 }
 
 /// Asserts that a kind of sabotage is reported as a violation of one of these properties.
-fn assert_detected((kind, properties): (&str, &[&str])) {
+fn assert_detected(kind: &str, properties: &[&str]) {
+    let _shared = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
     // Only rounds with an odd seed have keyspaces other than `default`.
     let seed = if matches!(kind, "lost-tenant-key" | "early-backup") {
         "1"
@@ -163,7 +137,7 @@ fn assert_detected((kind, properties): (&str, &[&str])) {
         "2"
     };
     if kind == "early-backup" && Command::new("etcd").arg("--version").output().is_err() {
-        eprintln!("etcd is not installed (Debian: etcd-server, etcd-client)");
+        eprintln!("LEFT OUT: etcd is not installed (Debian: etcd-server, etcd-client)");
         return;
     }
     // Residency is checked only at the end of a round, so that round has hardly any faults.

@@ -195,7 +195,7 @@ fn assert_fails(reader: &ArchiveReader, kind: BucketErrorKind) {
 #[test]
 fn a_real_s3_server_stores_archives_and_its_failures_are_told_apart() {
     let Some(server) = find_weed().map(Server::start) else {
-        return eprintln!("SeaweedFS is not installed (`./dev setup` installs it): skipped");
+        return eprintln!("LEFT OUT: SeaweedFS is not installed (`./dev setup` installs it with micromamba)");
     };
     let port = server.ports[0];
     an_archive_is_restored_unless_an_object_is_truncated(port);

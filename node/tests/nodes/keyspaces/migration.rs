@@ -49,7 +49,7 @@ fn spawn_synod(member: &Member, line: &str) -> Process {
 /// Starts the source etcd. Returns `None` if etcd is not installed.
 async fn old_etcd() -> Option<(EtcdProcess, Channel)> {
     let Some(etcd) = EtcdProcess::start().await else {
-        eprintln!("etcd is not installed (Debian: etcd-server, etcd-client)");
+        eprintln!("LEFT OUT: etcd is not installed (Debian: etcd-server, etcd-client)");
         return None;
     };
     let channel = grpc::channel(&etcd.endpoint);

@@ -60,7 +60,7 @@ async fn with_orders() -> (Cluster, Vec<u16>) {
 async fn a_node_with_a_full_disk_counts_as_unavailable() {
     let (mut cluster, _) = with_orders().await;
     if cluster.members[0].status().await.expect("it runs").disk.free_bytes >= 1024 << 30 {
-        return println!("skipped: no reserve fills a disk with so much room");
+        return eprintln!("LEFT OUT: no reserve fills a disk with so much room");
     }
     move_leader(&cluster, 3).await;
     await_status_line(&cluster, "writes work;", &["any 1 node", "no node is down"]).await;

@@ -1,4 +1,5 @@
-//! Simulations of whole clusters. They use only simulated time and no disk, so `./dev test` runs them at a low priority.
+//! Simulations of whole clusters. They use only simulated time and no disk, so `./dev test-extended` runs them at a low
+//! priority. `./dev test` runs only the smoke seeds.
 
 mod explorer;
 mod keyspaces;

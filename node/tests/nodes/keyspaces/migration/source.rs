@@ -16,7 +16,7 @@ const ETCD: &str = "/usr/bin/etcd";
 pub(super) fn is_installed() -> bool {
     let is_installed = Path::new(ETCD).exists();
     if !is_installed {
-        eprintln!("etcd is not installed (Debian: etcd-server, etcd-client)");
+        eprintln!("LEFT OUT: etcd is not installed (Debian: etcd-server, etcd-client)");
     }
     is_installed
 }
