@@ -55,7 +55,7 @@ async fn excluded_disks_are_not_merged_with_others_and_prove_nothing() {
         "recover --lost dc1,n3 --dry-run --endpoints 127.0.0.1:{}",
         cluster.members[3].http
     );
-    assert_refused(&cluster, &line, "(n3) was fenced by a recovery").await;
+    run_until(&cluster, &words(&line), "(n3) was fenced by a recovery").await;
     cluster.members[3].kill();
 
     let offline = |options: &str| format!("recover --unsafe --settings n1.toml {options}");
