@@ -4,6 +4,7 @@
 //! therefore vote on their disk reserves, and all nodes meanwhile reject requests that add data.
 
 use std::collections::BTreeSet;
+use std::slice;
 
 use quorum::{Configuration, NodeId, Phase, QuorumSystem as _, Voters};
 
@@ -12,7 +13,7 @@ use crate::mutant::{ControlMutant, mutated};
 /// What one node knows about the disks of a log's members.
 #[derive(Clone, Debug)]
 pub struct FullDisks {
-    /// The configurations that are not retired.
+    /// The configurations that are not retired, oldest first.
     pub configurations: Vec<Configuration>,
     /// The leader, if this node knows one.
     pub leader: Option<NodeId>,
@@ -51,9 +52,18 @@ impl FullDisks {
 
     /// Returns whether these nodes are a quorum. An election also needs one that may lead.
     fn suffice(&self, nodes: &BTreeSet<NodeId>, phase: Phase) -> bool {
-        let voters = Voters::new(&self.configurations, |node| nodes.contains(&node));
-        voters.iter().all(|(known, voting)| {
-            known.is_quorum(phase, voting) && (phase == Phase::Two || !voting.is_disjoint(known.leaders()))
+        let is_quorum = |known: &Configuration, nodes: &BTreeSet<NodeId>| {
+            let voters = Voters::new(slice::from_ref(known), |node| nodes.contains(&node));
+            voters.iter().all(|(known, voting)| {
+                known.is_quorum(phase, voting) && (phase == Phase::Two || !voting.is_disjoint(known.leaders()))
+            })
+        };
+        // The log can go on without an earlier configuration whose slots are all chosen, as after a recovery. Only its
+        // next leader retires that configuration.
+        let responding = &self.voting | &self.full;
+        self.configurations.split_last().is_none_or(|(newest, earlier)| {
+            let mut usable = earlier.iter().filter(|known| is_quorum(known, &responding));
+            is_quorum(newest, nodes) && usable.all(|known| is_quorum(known, nodes))
         })
     }
 }

@@ -99,6 +99,8 @@ paxos::mutants! {
     RecoveryUnfenced = "recovery-unfenced", "R14";
     /// A repeated recovery does not inherit the possible loss of an unfinished one.
     RecoveryForgetsLoss = "recovery-forgets-loss", "R15";
+    /// A repeated rejoin restores the earlier quorum system again.
+    RejoinRepeats = "rejoin-repeats", "R21";
     /// A recovery does not report the possible loss of a finished one.
     RecoveryHidesLoss = "recovery-hides-loss", "R15";
     /// A survivor that restarts during a recovery runs the sealed logs.

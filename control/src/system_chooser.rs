@@ -3,10 +3,13 @@
 //! Weights name nodes, so they must change in the same configuration as the voters. The commands, etcd's member API,
 //! self-join and the member sync of keyspaces all use [`SystemChooser`] for that.
 
+use std::collections::BTreeMap;
+
 use quorum::goal::{GoalError, SurvivalGoal, Survive};
 use quorum::latency::RoundTrips;
 use quorum::resilience::FailureDomain;
-use quorum::{Clause, Configuration, ConfigurationErrors, Member, NodeId, Proposal, SystemSpec};
+use quorum::{Clause, Configuration, ConfigurationErrors, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
+use storage::machine::Keyspace;
 
 use crate::view::LogView;
 
@@ -19,6 +22,8 @@ pub struct SystemChooser {
     pub home: String,
     /// The known round trips.
     pub round_trips: RoundTrips,
+    /// See [`LogView::excluded_disks`].
+    pub excluded_disks: BTreeMap<NodeId, Incarnation>,
 }
 
 /// The part of a log's goal from which its quorum system is derived.
@@ -96,7 +101,50 @@ impl SystemChooser {
             }),
             home: log.home.clone(),
             round_trips: round_trips.clone(),
+            excluded_disks: log.excluded_disks.clone(),
         }
+    }
+
+    /// S4: returns the configuration with which a keyspace follows the `cluster`. It promotes no disk that a recovery has
+    /// excluded, because the other promotions would wait for it.
+    ///
+    /// # Errors
+    /// Fails if no quorum system is found for the members.
+    pub fn follow(
+        &self,
+        row: &Keyspace,
+        present: &Configuration,
+        cluster: &Configuration,
+    ) -> Result<Configuration, MemberFitError> {
+        let target = |cluster: &Configuration| {
+            row.target_configuration_with(present, cluster, |members| self.system_for(present, members))
+        };
+        let stays_learner = |member: &Member| {
+            self.excluded_disks.get(&member.node) >= Some(&member.incarnation)
+                && member.role.votes()
+                && !present.member(member.node).is_some_and(|own| own.role.votes())
+        };
+        if cluster.members().iter().any(stays_learner) {
+            let mut available = cluster.proposal().clone();
+            available.system = SystemSpec::Majority;
+            let excluded = available.members.iter_mut().filter(|member| stays_learner(member));
+            excluded.for_each(|member| member.role = Role::Learner);
+            // Otherwise the keyspace needs those nodes, and waits for their rejoin.
+            if let Ok(Ok(target)) = Configuration::new(available).as_ref().map(target) {
+                return Ok(target);
+            }
+        }
+        target(cluster)
+    }
+
+    /// Returns whether `present` has the system that is derived for its members from the weights of `earlier`.
+    pub(crate) fn is_derived_from(&self, present: &Configuration, earlier: &Configuration) -> bool {
+        self.implied_goal(earlier).is_some_and(|(goal, home)| {
+            let members = &self.as_judged(earlier, present.members());
+            let derived =
+                (goal.with_home(&home, members)).derive(members, &[], Some(present.spec()), &self.round_trips);
+            derived.is_ok_and(|derived| derived == *present.spec())
+        })
     }
 
     /// Returns the configuration that follows `present` with these members.
@@ -149,6 +197,17 @@ impl SystemChooser {
             Err(GoalError::TooManyLost { .. }) => derive(&[]),
             derived => derived,
         };
+        // After a recovery, the voters may be unable to meet the goal. A majority of more voters is then still better.
+        if derived.is_err()
+            && *present.spec() == SystemSpec::Majority
+            && after.len() > before.len()
+            && before.iter().all(|voter| after.contains(voter))
+            && (goal.with_home(&home, present.members()))
+                .derive(present.members(), &[], None, &self.round_trips)
+                .is_err()
+        {
+            return Ok(None);
+        }
         derived.map(Some).map_err(|cause| match cause {
             GoalError::InvalidMembers(faults) => MemberFitError::Invalid(faults),
             cause if self.goal.is_some() => MemberFitError::Goal { survive, cause },

@@ -1,9 +1,9 @@
 //! What one node knows about all logs of the cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorum::latency::RoundTrips;
-use quorum::{Configuration, NodeId};
+use quorum::{Configuration, Incarnation, NodeId};
 use storage::machine::{GoalRecord, Keyspace, MaintenancePermits};
 
 use crate::links::FailedLink;
@@ -45,6 +45,8 @@ pub struct LogView {
     pub home: String,
     /// M13: whether a deletion has sealed the log; false if no replica has responded.
     pub is_sealed: bool,
+    /// The disks that a recovery has excluded, each with its incarnation in `default`.
+    pub excluded_disks: BTreeMap<NodeId, Incarnation>,
 }
 
 impl ClusterView {

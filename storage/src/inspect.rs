@@ -305,7 +305,7 @@ fn entries(dir: &Path) -> Result<Vec<fs::DirEntry>, InspectError> {
 
 /// Returns the total size of the files in a directory, or 0 if it does not exist. Skips `lost+found`, which only root
 /// may read.
-fn size(dir: &Path) -> Result<u64, InspectError> {
+pub(crate) fn size(dir: &Path) -> Result<u64, InspectError> {
     size_without_duplicates(dir, &mut HashSet::new())
 }
 

@@ -55,9 +55,7 @@ impl<'a> Transition<'a> {
         row.record_disks(subject.present, subject.cluster);
         for _ in 0..MAX_ROUNDS {
             let present = self.end();
-            let target =
-                row.target_configuration_with(present, cluster, |members| chooser.system_for(present, members));
-            let target = target.map_err(FollowError::NoSystem)?;
+            let target = chooser.follow(&row, present, cluster).map_err(FollowError::NoSystem)?;
             if target.is_same(present) {
                 break;
             }

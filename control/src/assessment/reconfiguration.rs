@@ -121,8 +121,7 @@ fn find_member_conflict(subject: &Subject<'_>, next: &Configuration) -> Option<P
         return Some(Problem::OutsidePlacement(member.node));
     }
     let chooser = SystemChooser::of(subject.log, &subject.view.round_trips);
-    let followed = row.target_configuration_with(next, subject.cluster, |members| chooser.system_for(next, members));
-    let followed = followed.ok()?;
+    let followed = chooser.follow(row, next, subject.cluster).ok()?;
     // Incarnations are not compared, because the catalogue learns of a new incarnation only after the change.
     let entry = |configuration: &Configuration, node| {
         let member = configuration.member(node)?.clone();

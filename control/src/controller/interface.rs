@@ -1,13 +1,13 @@
 //! The inputs and outputs of a [`LogController`](super::LogController).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use paxos::{MemberId, RiskWaivers};
 use quorum::goal::{AdaptTimings, ChangeReason, Presence};
 use quorum::latency::RoundTrips;
-use quorum::{Configuration, Epoch, NodeId};
+use quorum::{Configuration, Epoch, Incarnation, NodeId};
 use storage::machine::{AdoptedPlacement, GoalRecord, GoalReport, Keyspace};
 
 use crate::links::FailedLink;
@@ -95,6 +95,8 @@ pub struct CatalogueView<'a> {
     pub cluster: &'a Configuration,
     /// The nodes that have started and vote in `default`.
     pub cluster_voting: BTreeSet<NodeId>,
+    /// See [`LogView::excluded_disks`].
+    pub excluded_disks: BTreeMap<NodeId, Incarnation>,
     /// This node's identity in `default`.
     pub disk: MemberId,
     /// R6: whether `default` has told this node that it may stop.
@@ -111,11 +113,15 @@ impl LeaderView<'_> {
     }
 
     pub(crate) fn to_log_view(&self) -> LogView {
+        let catalogue = match &self.members {
+            MemberSource::Catalogue(catalogue) => Some(catalogue),
+            MemberSource::Administrator | MemberSource::Unknown => None,
+        };
         LogView {
-            row: match &self.members {
-                MemberSource::Catalogue(catalogue) => Some(catalogue.row.clone()),
-                MemberSource::Administrator | MemberSource::Unknown => None,
-            },
+            row: catalogue.map(|catalogue| catalogue.row.clone()),
+            excluded_disks: catalogue
+                .map(|catalogue| catalogue.excluded_disks.clone())
+                .unwrap_or_default(),
             configurations: vec![self.present.clone()],
             goal: self.goal.cloned(),
             home: self.home.to_owned(),

@@ -1,7 +1,9 @@
 //! What a keyspace must do next so that its members follow those of the cluster (S4) and its placement (S5).
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use quorum::{Configuration, Epoch, Member, NodeId};
+use quorum::{Configuration, Epoch, Incarnation, Member, NodeId};
 use storage::machine::{Command, GoalRecord, Keyspace, KeyspaceChange, PlacementStep};
 
 use super::{Blocker, CatalogueView, LeaderView, MemberSource, Purpose, Reconfiguration};
@@ -20,7 +22,7 @@ pub fn target(
     cluster: &Configuration,
     chooser: &SystemChooser,
 ) -> Result<Configuration, Blocker> {
-    let target = row.target_configuration_with(present, cluster, |members| chooser.system_for(present, members));
+    let target = chooser.follow(row, present, cluster);
     let target = target.map_err(|error| blocker_for(present, error))?;
     if !target.is_same(present)
         && let Some(domain) = unaccepted_risk(row, present, &target, cluster)
@@ -88,6 +90,7 @@ struct PlanInputs {
     row: Keyspace,
     goal: Option<GoalRecord>,
     home: String,
+    excluded_disks: BTreeMap<NodeId, Incarnation>,
 }
 
 /// Plans again only when the inputs have changed.
@@ -111,6 +114,7 @@ impl MemberPlanner {
         let versions = (view.present.epoch(), view.is_changing, cluster.epoch(), adopted);
         if let Some((inputs, plan)) = &self.cached
             && inputs.versions == versions
+            && inputs.excluded_disks == catalogue.excluded_disks
             && (&inputs.row, inputs.goal.as_ref(), inputs.home.as_str()) == (catalogue.row, view.goal, view.home)
         {
             return plan.clone();
@@ -120,6 +124,7 @@ impl MemberPlanner {
             row: catalogue.row.clone(),
             goal: view.goal.cloned(),
             home: view.home.to_owned(),
+            excluded_disks: catalogue.excluded_disks.clone(),
         };
         let plan = MemberPlan::new(view, catalogue).unwrap_or_else(MemberPlan::blocked);
         self.cached = Some((inputs, plan.clone()));

@@ -165,6 +165,7 @@ impl TestCluster {
                 adopted: adopted.as_deref(),
                 is_sealed: reader.keyspaces().sealed,
                 cluster: &self.default.newest,
+                excluded_disks: [].into(),
                 cluster_voting: running(&self.default),
                 disk: MemberId {
                     node: NodeId(1),

@@ -11,7 +11,8 @@
 //! # The executor's contract
 //!
 //! It calls [`Coordinator::advance`] until the result is [`Step::Done`]. It sends each request at most once. If a request
-//! or `advance` fails, it sends [`Request::Unseal`] to the survivors, and drops the coordinator.
+//! or `advance` fails, it sends [`Request::Unseal`] to the survivors, and drops the coordinator. Before each
+//! step it evaluates [`Coordinator::take_space_check`], whose error also ends the attempt.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -23,6 +24,7 @@ use super::error::RecoveryError;
 use super::installation::Installation;
 use super::record::{RecoveryPhase, RecoveryRecord, RecoveryRisk};
 use super::report::NodeReport;
+use super::space::SpaceCheck;
 use super::survey::{KeyspaceOutcome, Survey};
 use crate::mutant::{ControlMutant, mutated};
 
@@ -102,6 +104,7 @@ enum Stage {
 pub struct Coordinator {
     order: RecoveryOrder,
     stage: Stage,
+    space_check: Option<SpaceCheck>,
 }
 
 impl Coordinator {
@@ -111,7 +114,13 @@ impl Coordinator {
         Coordinator {
             order,
             stage: Stage::Start,
+            space_check: None,
         }
+    }
+
+    /// Returns the check that must pass before the last step is executed, if that has followed a survey.
+    pub fn take_space_check(&mut self) -> Option<SpaceCheck> {
+        self.space_check.take()
     }
 
     /// Returns the next step. `reports` are the responses to the previous one, if it has asked for any.
@@ -138,6 +147,7 @@ impl Coordinator {
                 }
                 let (logs, predecessor) = (survey.broken_logs(), survey.latest.map(RecoveryRecord::id));
                 let outcome = self.plan(&survey, &logs)?;
+                self.space_check = outcome.is_needed.then(|| SpaceCheck::new(reports, &outcome.keyspaces));
                 if is_dry_run || !outcome.is_needed {
                     (Stage::Executing(VecDeque::new()), Step::Done(outcome))
                 } else {

@@ -21,7 +21,7 @@ pub enum RecoveryError {
     #[error(
         "{0} was fenced by a recovery in which these nodes did not take part, so they may lack all writes since then. Start \
          the nodes that did, or restore their backup. As a last resort, give that node's directory fenced/ID and these \
-         disks to `synod recover --unsafe`"
+         disks to `synod recover --unsafe`. If you have abandoned that side of a split brain, stop that node"
     )]
     SurvivorsExcluded(String),
     /// The coordinator's list of members was outdated.
@@ -51,6 +51,17 @@ pub enum RecoveryError {
     /// The survivors form no valid configuration.
     #[error("the survivors form no valid configuration: {0}")]
     InvalidMembers(ConfigurationErrors),
+    /// A survivor cannot finish the recovery, or cannot vote afterwards.
+    #[error(
+        "node {node} needs {missing_mebibytes} MiB more disk space for the recovery, so nothing was changed. Enlarge its \
+         disk or free space there. Otherwise stop it and add it to --lost, which can worsen the verdicts"
+    )]
+    NoSpace {
+        /// The survivor.
+        node: NodeId,
+        /// The space that it lacks.
+        missing_mebibytes: u64,
+    },
     /// The administrator must accept these risks.
     #[error("the recovery may lose data. To accept it: {}", Vec::from_iter(.0.iter().map(|risk| format!("--accept-risk {}", risk.name()))).join(" "))]
     UnacceptedRisks(Vec<RecoveryRisk>),

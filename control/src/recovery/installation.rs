@@ -28,7 +28,7 @@ pub struct Installation {
 }
 
 /// Consecutive slots, and a survivor whose journal has their values.
-#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SlotSource {
     /// The survivor, which may be the reader itself.
     pub node: NodeId,

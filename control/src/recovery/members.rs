@@ -1,13 +1,9 @@
-//! The configurations with which a log goes on without the lost nodes, and takes them back.
+//! The configurations with which a log goes on without the lost nodes, and readmits them.
 
 use std::collections::BTreeSet;
 use std::slice;
 
 use quorum::{Configuration, ConfigurationErrors, Member, NodeId, Proposal, Role, SystemSpec, Voters};
-
-use super::record::{KeyspaceVerdict, LogRecord, RecoveryRecord};
-use crate::system_chooser::{MemberFitError, SystemChooser};
-use crate::view::ClusterView;
 
 /// Returns the members of `present`, with all but the survivors as learners.
 pub(super) fn with_survivors_voting(present: &Configuration, survives: impl Fn(&Member) -> bool) -> Vec<Member> {
@@ -59,76 +55,4 @@ pub fn readmit(present: &Configuration, nodes: &BTreeSet<NodeId>) -> Result<Conf
         member.incarnation = present.next_incarnation(member.node);
     }
     present.followed_by(proposal)
-}
-
-/// Returns a keyspace in which a node that rejoins has not caught up yet.
-#[must_use]
-pub fn awaited_keyspace<'v>(view: &'v ClusterView, record: &RecoveryRecord, node: NodeId) -> Option<&'v str> {
-    let awaited = view.logs().find(|log| {
-        let recorded = log.row.as_ref().and_then(|row| record.logs.get(&row.id));
-        let runs = !log.is_deleted() && recorded.is_none_or(|log| log.verdict != KeyspaceVerdict::NoReplica);
-        runs && !log.votes(node) && log.newest().is_some_and(|newest| newest.member(node).is_some())
-    });
-    awaited.map(|log| log.name())
-}
-
-/// Returns the change that gives the `returned` nodes their roles back, or `None` if none is needed. It also restores the
-/// quorum system once all earlier voters are back, unless the log has a goal or an administrator has chosen another kind.
-///
-/// # Errors
-/// Fails if no quorum system is found for the members.
-pub fn restore(
-    present: &Configuration,
-    before: &LogRecord,
-    returned: &BTreeSet<NodeId>,
-    chooser: &SystemChooser,
-) -> Result<Option<Configuration>, MemberFitError> {
-    let earlier_role = |node: NodeId| {
-        before
-            .roles
-            .iter()
-            .find(|(known, _)| *known == node)
-            .map(|(_, role)| *role)
-    };
-    let mut members = present.members().to_vec();
-    for member in members
-        .iter_mut()
-        .filter(|member| returned.contains(&member.node) && !member.role.votes())
-    {
-        member.role = earlier_role(member.node).unwrap_or(member.role);
-    }
-    let is_complete = members
-        .iter()
-        .all(|member| member.role.votes() || !earlier_role(member.node).is_some_and(Role::votes));
-    let has_earlier_leader = members
-        .iter()
-        .any(|member| member.role.leads() && earlier_role(member.node) == Some(Role::Voter));
-    // The recovery may have needed an acceptor as its leader, and a keyspace promotes learners to the cluster's role.
-    for member in members.iter_mut().filter(|_| is_complete && has_earlier_leader) {
-        if earlier_role(member.node) == Some(Role::Acceptor) {
-            member.role = Role::Acceptor;
-        }
-    }
-    // A keyspace that was not interrupted derives other weights when it follows the cluster's members.
-    let is_provisional = |earlier: &SystemSpec| {
-        matches!(
-            (present.spec(), earlier),
-            (SystemSpec::Majority, _) | (SystemSpec::Weighted { .. }, SystemSpec::Weighted { .. })
-        )
-    };
-    let earlier = before
-        .system
-        .parse()
-        .ok()
-        .filter(|_| is_complete && chooser.goal.is_none());
-    let restored = earlier.filter(is_provisional).and_then(|system| {
-        let proposal = Proposal {
-            system,
-            members: members.clone(),
-            ..present.proposal().clone()
-        };
-        present.followed_by(proposal).ok()
-    });
-    let next = restored.map_or_else(|| chooser.with_members(present, members), Ok)?;
-    Ok((!next.is_same(present)).then_some(next))
 }

@@ -13,7 +13,9 @@
 //! | `survey` | the reports of all survivors, and what follows for each log (R15, R17, R18) |
 //! | `coordinator` | the rounds of one attempt (R13, R16) |
 //! | `participant`, `record` | a survivor's state, and the fence (R13, R14) |
-//! | `members` | the configurations without the lost nodes, and with them again |
+//! | `members` | the configurations without the lost nodes, and with their new disks |
+//! | `space` | whether the survivors have the disk space to finish |
+//! | `rejoin`, `progress` | the changes that undo a recovery (R21) |
 //! | `error`, `encoded` | errors, and the serialization of the core's types |
 
 mod coordinator;
@@ -26,9 +28,12 @@ mod members;
 mod merge;
 mod participant;
 mod plan;
+mod progress;
 mod record;
+mod rejoin;
 mod report;
 mod slot;
+mod space;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -38,10 +43,15 @@ pub use error::{RecoveryError, SupersededError};
 pub use evidence::{DiskDefect, DiskRecord, Lineage, MixedLineageError, Survivor};
 pub use history::ConfigurationHistory;
 pub use installation::{Installation, SlotSource};
-pub use members::{awaited_keyspace, demote_lost, readmit, restore};
+pub use members::{demote_lost, readmit};
 pub use merge::{LogMerge, LossVerdict};
 pub use participant::{Participant, PeerRecordEffect};
-pub use record::{KeyspaceLabel, KeyspaceVerdict, LogRecord, LostNode, RecoveryPhase, RecoveryRecord, RecoveryRisk};
+pub use progress::{LogProgress, RejoinProgress};
+pub use record::{
+    KeyspaceLabel, KeyspaceVerdict, LogChanges, LogRecord, LostNode, RecoveryPhase, RecoveryRecord, RecoveryRisk,
+};
+pub use rejoin::{RejoinStep, RejoinView};
 pub use report::{NodeReport, ProbeResponse, ReplicaSummary};
 pub use slot::{ContradictionError, SlotOutcome};
+pub use space::{SpaceCheck, SurvivorSpace};
 pub use survey::KeyspaceOutcome;

@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use paxos::MemberId;
 
 use super::error::SupersededError;
+use super::progress::RejoinProgress;
 use super::record::{RecoveryPhase, RecoveryRecord};
 use crate::mutant::{ControlMutant, mutated};
 
@@ -111,9 +112,17 @@ impl Participant {
         Ok(())
     }
 
+    /// R21: records progress of the rejoin after this recovery, unless the node has the record of another one.
+    pub fn add_progress(&mut self, recovery: u64, progress: &RejoinProgress) {
+        if let Some(record) = self.record.as_mut().filter(|record| record.id() == recovery) {
+            record.progress.merge(progress);
+        }
+    }
+
     /// R14: handles the record of a peer in the same cluster. `disk` is this node's identity in `default`, and
     /// `is_empty` tells whether that disk has never taken part in a log.
     pub fn on_peer_record(&mut self, peer: &RecoveryRecord, disk: MemberId, is_empty: bool) -> PeerRecordEffect {
+        self.add_progress(peer.id(), &peer.progress);
         if self.advance(peer.id(), peer.phase).is_ok() || self.record().is_some_and(|own| own.descends_from(Some(peer)))
         {
             return PeerRecordEffect::Continue;
@@ -124,7 +133,7 @@ impl Participant {
         }
         if let Some(own) = self.record().filter(|own| own.is_rival_of(peer)) {
             // Of two rivals with a common survivor, at most one can finish.
-            let is_abandoned = own.phase == RecoveryPhase::Installing && !own.survivors.is_disjoint(&peer.survivors);
+            let is_abandoned = own.phase == RecoveryPhase::Installing && peer.shares_survivor_with(own);
             return if is_abandoned {
                 PeerRecordEffect::Fenced
             } else {

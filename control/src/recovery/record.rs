@@ -6,6 +6,8 @@ use std::fmt;
 use quorum::{Incarnation, Member, NodeId, Role};
 use serde::{Deserialize, Serialize};
 
+use super::progress::RejoinProgress;
+
 /// The last recovery that a node knows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryRecord {
@@ -22,10 +24,16 @@ pub struct RecoveryRecord {
     pub phase: RecoveryPhase,
     /// The nodes that take part.
     pub survivors: BTreeSet<NodeId>,
-    /// The other members.
+    /// R14: the survivors of the earlier recoveries, by ID. Release 0.5 does not keep them.
+    #[serde(default)]
+    pub earlier_survivors: BTreeMap<u64, BTreeSet<NodeId>>,
+    /// The members that do not take part.
     pub lost: Vec<LostNode>,
     /// The logs, by ID.
     pub logs: BTreeMap<u64, LogRecord>,
+    /// R21: what the rejoin has undone, as far as this node knows.
+    #[serde(default)]
+    pub progress: RejoinProgress,
 }
 
 /// How far a recovery has come.
@@ -76,6 +84,22 @@ pub struct LogRecord {
     /// R19: the survivors whose replicas were no evidence for the last one.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub defective: BTreeSet<NodeId>,
+    /// R21: what they have changed. Release 0.5 omits this field.
+    pub changes: Option<LogChanges>,
+    /// S8: the epoch of the last configuration that any recovery has appended to the log, or 0.
+    #[serde(default)]
+    pub epoch: u64,
+}
+
+/// What recoveries have changed in the configuration of one log.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogChanges {
+    /// The roles that they have assigned. That includes the roles in `default`, which a keyspace follows.
+    pub roles: BTreeMap<NodeId, Role>,
+    /// Whether they have replaced the quorum system with majorities.
+    pub replaces_system: bool,
+    /// The home region for which the earlier system was chosen, if it is known.
+    pub home: Option<String>,
 }
 
 /// What the loss of nodes means for a keyspace.
@@ -171,6 +195,9 @@ impl RecoveryRecord {
     /// In a fenced directory, that file has the fencing recovery, and this one the disk's own record, if it had one.
     pub const OWN_FILE_NAME: &str = "own-recovery.json";
 
+    /// The field that marks the first of these files in a fenced directory. Release 0.5 does not write it.
+    pub const FENCED_FIELD: &str = "is_fenced";
+
     /// Returns the ID of this recovery, which connections and calls carry (R14).
     #[must_use]
     pub fn id(&self) -> u64 {
@@ -198,9 +225,31 @@ impl RecoveryRecord {
     /// Returns those of the cluster's `members` that were lost, until their rejoin is complete.
     #[must_use]
     pub fn awaited<'m>(&self, members: &'m [Member]) -> Vec<&'m Member> {
-        let is_lost = |member: &&Member| self.lost.iter().any(|lost| lost.node == member.node);
         let members = members.iter().filter(|_| self.phase != RecoveryPhase::Rejoined);
-        members.filter(is_lost).collect()
+        members.filter(|member| self.has_lost(member.node)).collect()
+    }
+
+    /// Returns whether the recovery has excluded a disk of this node.
+    #[must_use]
+    pub fn has_lost(&self, node: NodeId) -> bool {
+        self.lost.iter().any(|lost| lost.node == node)
+    }
+
+    /// Returns the last excluded incarnation of each lost node, until the rejoin is complete.
+    #[must_use]
+    pub fn excluded_disks(&self) -> BTreeMap<NodeId, Incarnation> {
+        let lost = self.lost.iter().filter(|_| self.phase == RecoveryPhase::Finished);
+        lost.map(|lost| (lost.node, lost.incarnation)).collect()
+    }
+
+    /// R14: returns whether a survivor of `rival` has taken part in this history since the two have forked.
+    pub(super) fn shares_survivor_with(&self, rival: &RecoveryRecord) -> bool {
+        let forked = self
+            .earlier_survivors
+            .iter()
+            .filter(|(id, _)| !rival.generation.contains(id));
+        let mut survivors = forked.map(|(_, survivors)| survivors).chain([&self.survivors]);
+        survivors.any(|survivors| !survivors.is_disjoint(&rival.survivors))
     }
 
     /// Returns whether the recovery has excluded this disk.
@@ -217,7 +266,7 @@ impl RecoveryRecord {
         let mut record = self.clone();
         record.lost.iter_mut().for_each(|lost| lost.name.clear());
         for log in record.logs.values_mut() {
-            (log.keyspace, log.system, log.roles) = Default::default();
+            (log.keyspace, log.system, log.roles, log.changes) = Default::default();
         }
         record
     }

@@ -11,6 +11,7 @@ use storage::machine::LogReferences;
 use super::encoded;
 use super::evidence::Survivor;
 use super::record::{KeyspaceLabel, RecoveryRecord};
+use super::space::SurvivorSpace;
 use crate::mutant::{ControlMutant, mutated};
 
 /// One survivor's report.
@@ -26,6 +27,8 @@ pub struct NodeReport {
     /// The newest command format that it can apply. Release 0.5 omits this field.
     #[serde(default)]
     pub command_format: u8,
+    /// Its disk space, if that is known.
+    pub space: Option<SurvivorSpace>,
     /// The keyspaces in its catalogue, by the ID of their log.
     pub catalogue: BTreeMap<u64, KeyspaceLabel>,
     /// All replicas on its disk, including those of deleted keyspaces, by the ID of their log.
@@ -70,6 +73,11 @@ pub struct ReplicaSummary {
     pub keyspace: KeyspaceLabel,
     /// The revision of its state.
     pub revision: i64,
+    /// The size of its state on disk.
+    #[serde(default)]
+    pub state_bytes: u64,
+    /// The home region in its state. Release 0.5 omits this field.
+    pub home: Option<String>,
     /// Whether it leads, reaches a phase-2 quorum, and has completed phase 1 for its newest configuration (R3).
     pub is_leading: bool,
     /// The longest time for which a leader may rely on a lease that it has granted.
@@ -109,6 +117,8 @@ impl ReplicaSummary {
         let mut summary = ReplicaSummary {
             keyspace: KeyspaceLabel::default(),
             revision: 0,
+            state_bytes: 0,
+            home: None,
             is_leading: false,
             lease: Duration::ZERO,
             member,

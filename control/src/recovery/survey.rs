@@ -8,8 +8,11 @@ use storage::machine::RecoveryCommand;
 use super::error::RecoveryError;
 use super::evidence::{DiskRecord, Lineage};
 use super::installation::Installation;
+use super::members::demote_lost;
+use super::participant::Participant;
 use super::plan::{Continuation, LogReplicas};
-use super::record::{KeyspaceLabel, KeyspaceVerdict, LogRecord, LostNode, RecoveryPhase, RecoveryRecord};
+use super::progress::RejoinProgress;
+use super::record::{KeyspaceLabel, KeyspaceVerdict, LogChanges, LogRecord, LostNode, RecoveryPhase, RecoveryRecord};
 use super::report::{NodeReport, ReplicaSummary};
 use crate::mutant::{ControlMutant, mutated};
 
@@ -27,7 +30,7 @@ pub struct KeyspaceOutcome {
     /// Its configuration afterwards, if a replica survives.
     pub configuration: Option<Configuration>,
     /// Its leader, if that commits but could not be replaced. It must then make the change of
-    /// [`demote_lost`](super::demote_lost).
+    /// [`demote_lost`].
     pub demoting_leader: Option<NodeId>,
     /// R20: whether uncertain votes keep their revisions, because a survivor's version cannot skip them.
     pub may_reuse_revisions: bool,
@@ -228,25 +231,6 @@ impl<'r> Survey<'r> {
 
     /// Returns the record of an attempt with these outcomes.
     pub(super) fn record(&self, attempt: u64, outcomes: &[KeyspaceOutcome]) -> RecoveryRecord {
-        let logs = outcomes.iter().map(|outcome| {
-            let earlier = self.open_record().and_then(|record| record.logs.get(&outcome.log));
-            let members = outcome.before.iter().flat_map(Configuration::members);
-            let mut roles: BTreeMap<_, _> = members.map(|member| (member.node, member.role)).collect();
-            roles.extend(earlier.iter().flat_map(|earlier| earlier.roles.iter().copied()));
-            let system = outcome.before.as_ref().map(|before| before.spec().to_string());
-            let log = LogRecord {
-                keyspace: outcome.keyspace.clone(),
-                verdict: outcome.overall_verdict,
-                is_sealed: !outcome.installations.is_empty(),
-                system: earlier
-                    .map(|earlier| earlier.system.clone())
-                    .or(system)
-                    .unwrap_or_default(),
-                roles: roles.into_iter().collect(),
-                defective: outcome.defective.clone(),
-            };
-            (outcome.log, log)
-        });
         let cluster = outcomes.first().and_then(|default| default.configuration.as_ref());
         let members = cluster.unwrap_or(&self.cluster).members().iter();
         let lost = members
@@ -276,7 +260,85 @@ impl<'r> Survey<'r> {
             phase: RecoveryPhase::Installing,
             survivors: self.reports.keys().copied().collect(),
             lost: lost.chain(rejoining).collect(),
-            logs: logs.collect(),
+            logs: self.log_records(outcomes),
+            earlier_survivors: BTreeMap::from_iter(self.latest.iter().flat_map(|latest| {
+                (latest.earlier_survivors.clone().into_iter()).chain([(latest.id(), latest.survivors.clone())])
+            })),
+            progress: RejoinProgress::default(),
+        }
+    }
+
+    /// R21: returns what this attempt and the earlier ones have changed in each log.
+    fn log_records(&self, outcomes: &[KeyspaceOutcome]) -> BTreeMap<u64, LogRecord> {
+        let rejoined = self.latest.filter(|latest| latest.phase == RecoveryPhase::Rejoined);
+        let mut earlier = Participant::new(self.open_record().or(rejoined).cloned());
+        for record in self.reports.values().flat_map(|report| &report.record) {
+            earlier.add_progress(record.id(), &record.progress);
+        }
+        let cluster_roles = outcomes
+            .first()
+            .map(|default| self.changes(default).roles)
+            .unwrap_or_default();
+        let record = |outcome: &KeyspaceOutcome| {
+            let (before, is_sealed) = (outcome.before.as_ref(), !outcome.installations.is_empty());
+            let members = before.map_or(&[][..], Configuration::members);
+            let mut changes = self.changes(outcome);
+            for (node, role) in members
+                .iter()
+                .filter_map(|member| cluster_roles.get_key_value(&member.node))
+            {
+                changes.roles.entry(*node).or_insert(*role);
+            }
+            let appended = outcome
+                .configuration
+                .as_ref()
+                .filter(|_| is_sealed)
+                .map(|next| next.epoch().0);
+            let mut log = LogRecord {
+                keyspace: outcome.keyspace.clone(),
+                verdict: outcome.overall_verdict,
+                is_sealed,
+                system: before.map(|before| before.spec().to_string()).unwrap_or_default(),
+                roles: members.iter().map(|member| (member.node, member.role)).collect(),
+                defective: outcome.defective.clone(),
+                changes: Some(changes),
+                epoch: appended
+                    .or_else(|| Some(self.latest?.logs.get(&outcome.log)?.epoch))
+                    .unwrap_or_default(),
+            };
+            if let Some((earlier, before)) = earlier.record().zip(before) {
+                earlier.carry_over(outcome.log, before, &mut log);
+            }
+            (outcome.log, log)
+        };
+        outcomes.iter().map(record).collect()
+    }
+
+    /// Returns what this attempt changes in one log.
+    fn changes(&self, outcome: &KeyspaceOutcome) -> LogChanges {
+        let before = outcome.before.as_ref();
+        let after = match outcome.demoting_leader.and(before) {
+            Some(before) => demote_lost(before, &self.reports.keys().copied().collect())
+                .ok()
+                .flatten(),
+            None => outcome
+                .configuration
+                .clone()
+                .filter(|_| !outcome.installations.is_empty()),
+        };
+        let roles = before
+            .zip(after.as_ref())
+            .map(|(before, after)| LogChanges::roles_between(before, after));
+        let replicas = self
+            .reports
+            .values()
+            .filter_map(|report| report.replicas.get(&outcome.log));
+        LogChanges {
+            roles: roles.unwrap_or_default(),
+            replaces_system: after.is_some(),
+            home: replicas
+                .max_by_key(|replica| replica.applied)
+                .and_then(|newest| newest.home.clone()),
         }
     }
 

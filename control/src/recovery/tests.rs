@@ -2,6 +2,8 @@
 
 mod attempts;
 mod evidence;
+mod rejoin;
+mod space;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -17,7 +19,6 @@ use storage::machine::{LogReferences, PlacementRule, RecoveryCommand};
 use super::KeyspaceVerdict::{NoLoss, NoReplica, PossibleLoss, Unaffected};
 use super::RecoveryPhase::{Finished, Installing};
 use super::*;
-use crate::system_chooser::SystemChooser;
 
 /// The ID of each log is the number of its keyspace.
 const DEFAULT: u64 = 0;
@@ -71,6 +72,8 @@ fn record(generation: &[u64], phase: RecoveryPhase, survivors: &[u64]) -> Recove
         survivors: nodes(survivors),
         lost: lost.collect(),
         logs: BTreeMap::new(),
+        earlier_survivors: BTreeMap::new(),
+        progress: RejoinProgress::default(),
     }
 }
 
@@ -130,6 +133,7 @@ impl Survivors {
             };
             let mut replica = ReplicaSummary::new(MemberId::of(member), &genesis, disk, LogReferences::default());
             (replica.keyspace, replica.revision) = (label(log), 7);
+            replica.home = Some(String::new());
             report.replicas.insert(log, replica);
         }
         self
@@ -335,6 +339,9 @@ fn only_a_finished_record_of_a_peer_fences_or_admits_a_disk() {
     let later = record(&[5, 6], Finished, &[1]);
     let abandoned = record(&[7, 8], Installing, &[1, 2, 3]);
     let other_side = record(&[9], Finished, &[3, 4]);
+    let mut twice = record(&[5, 6], Finished, &[4]);
+    twice.earlier_survivors.insert(5, nodes(&[1, 2]));
+    let forked_later = record(&[5, 7], Installing, &[1, 2]);
     // Each disk is a node, its incarnation, and whether it is empty.
     for (own, peer, disk, effect, adopts) in [
         (None, &begun, (1, 1, false), Continue, false),
@@ -349,6 +356,8 @@ fn only_a_finished_record_of_a_peer_fences_or_admits_a_disk() {
         (None, &done, (3, 2, true), Continue, true),
         (Some(&abandoned), &begun, (2, 1, false), Continue, false),
         (Some(&abandoned), &done, (3, 1, false), Fenced, false),
+        (Some(&abandoned), &twice, (3, 1, false), Fenced, false),
+        (Some(&forked_later), &twice, (1, 1, false), Diverged, false),
         (Some(&done), &abandoned, (1, 1, false), Continue, false),
         (Some(&done), &other_side, (1, 1, false), Diverged, false),
         (Some(&begun), &other_side, (1, 1, false), Diverged, false),
@@ -368,26 +377,6 @@ fn only_a_finished_record_of_a_peer_fences_or_admits_a_disk() {
 }
 
 #[test]
-fn the_quorum_system_is_restored_once_all_voters_are_back() {
-    let outcome = Survivors::new(SMALL_PHASE_2).recover().unwrap();
-    let before = &outcome.record.unwrap().logs[&DEFAULT];
-    let next = |present: &Configuration, returned: &[u64]| {
-        restore(present, before, &nodes(returned), &SystemChooser::default()).unwrap()
-    };
-    let partial = next(outcome.keyspaces[0].configuration.as_ref().unwrap(), &[3]).unwrap();
-    let votes = Vec::from_iter(partial.members().iter().map(|member| member.role.votes()));
-    assert_eq!(
-        (partial.spec(), votes),
-        (&SystemSpec::Majority, vec![true, true, true, false])
-    );
-    let whole = next(&partial, &[3, 4]).unwrap();
-    assert!(whole.is_same(&configuration(SMALL_PHASE_2, &[1, 2, 3, 4])));
-    assert_eq!(next(&whole, &[3, 4]), None);
-    let chosen_meanwhile = configuration("counts 2/3", &[1, 2, 3, 4]);
-    assert_eq!(next(&chosen_meanwhile, &[3, 4]), None);
-}
-
-#[test]
 fn the_stored_record_keeps_its_format() {
     let stored = serde_json::json!({
         "cluster_id": 0, "generation": [ATTEMPT], "lossy": [ATTEMPT], "phase": "installing", "survivors": [1, 2],
@@ -400,6 +389,11 @@ fn the_stored_record_keeps_its_format() {
             "roles": [[1, "voter"], [2, "voter"], [3, "voter"], [4, "voter"]],
         }},
     });
-    let record = Survivors::new(SMALL_PHASE_2).recover().unwrap().record.unwrap();
+    let mut record = Survivors::new(SMALL_PHASE_2).recover().unwrap().record.unwrap();
+    let changes = serde_json::json!({"roles": {"3": "learner", "4": "learner"}, "replaces_system": true, "home": ""});
+    // Release 0.5 lacks these two fields.
+    let log = record.logs.get_mut(&DEFAULT).unwrap();
+    assert_eq!(log.changes.take(), serde_json::from_value(changes).unwrap());
+    assert_eq!(std::mem::take(&mut log.epoch), 2);
     assert_eq!(serde_json::from_value::<RecoveryRecord>(stored).unwrap(), record);
 }

@@ -24,12 +24,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use paxos::MemberId;
-use quorum::NodeId;
+use quorum::{Epoch, NodeId};
 use storage::machine::{Command, DeletionCommand, Erasure, Keyspace, KeyspaceChange, Keyspaces, PlacementCommand};
 
 pub use deletions::DeletionAge;
 use deletions::DeletionTimers;
 pub use purges::PurgeQuery;
+
+use crate::recovery::RecoveryRecord;
 
 /// The delays of a [`ReplicaController`].
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -79,6 +81,8 @@ pub struct ReplicaView<'a> {
     pub is_trusted: bool,
     /// Whether this node's disk is full, so that the catalogue may not advance.
     pub is_disk_full: bool,
+    /// The last recovery that this node knows.
+    pub recovery: Option<&'a RecoveryRecord>,
     /// The keyspaces that run here, or have a directory or a line in the roster, by number.
     pub replicas: BTreeMap<u64, LocalReplica<'a>>,
 }
@@ -88,8 +92,8 @@ pub struct ReplicaView<'a> {
 pub enum ReplicaAction {
     /// S1 to S3: examine the directory, and start the replica if [`Keyspace::participation`] allows it.
     Start(Keyspace),
-    /// S7: open the directory of this undeleted keyspace, if [`opens_at_start`] allows it. The newest configuration lacks
-    /// the node, but the one before it may not be retired.
+    /// S7: open the directory of this undeleted or recovered keyspace, if [`opens_at_start`] allows it. The newest
+    /// configuration in the catalogue lacks the node, but the log may need it.
     Reopen(u64),
     /// Tell the replica of the keyspace with this number to stop.
     Stop(u64),
@@ -125,6 +129,8 @@ pub enum ReplicaAction {
 #[derive(Clone, Debug)]
 struct ReplicaTarget {
     member: Option<MemberId>,
+    /// The epoch of the newest configuration.
+    epoch: Option<Epoch>,
     erasure: Option<Erasure>,
     /// Starts as false even if the erasure is reported, because a crash may have undone it.
     is_erased: bool,
@@ -132,6 +138,7 @@ struct ReplicaTarget {
     was_deleted: bool,
     erase_at: Duration,
     start_at: Duration,
+    reopen_at: Duration,
 }
 
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -274,10 +281,12 @@ impl ReplicaController {
                     member: row
                         .newest()
                         .and_then(|newest| newest.member(self.node).map(MemberId::of)),
+                    epoch: row.newest().map(|newest| newest.epoch()),
                     erasure: row.erasure(self.node, joined_as),
                     is_erased: false,
                     erase_at: Duration::ZERO,
                     start_at: Duration::ZERO,
+                    reopen_at: Duration::ZERO,
                 },
             };
             self.targets.insert(row.number, target);
@@ -315,13 +324,21 @@ impl ReplicaController {
             return self.step_purged_replica(now, view, row);
         }
         let target = self.targets.get_mut(&row.number)?;
+        // S8: a recovery may have made a departed replica the only voter. The catalogue learns that from the replica.
+        let recovered = view
+            .recovery
+            .and_then(|record| record.logs.get(&row.id))
+            .map(|log| Epoch(log.epoch));
+        let erasure = target
+            .erasure
+            .filter(|_| recovered.is_none_or(|epoch| row.is_settled_at(epoch)));
         if let Some(running) = view.replicas.get(&row.number).and_then(|replica| replica.running) {
             target.start_at = Duration::ZERO;
             // The catalogue may lag behind the keyspace's own configuration, so only a later identity counts.
-            let must_stop = row.deleted.is_some() || target.erasure.is_some() || running.member < target.member;
+            let must_stop = row.deleted.is_some() || erasure.is_some() || running.member < target.member;
             return must_stop.then_some(ReplicaAction::Stop(row.number));
         }
-        if let Some(Erasure { incarnation, .. }) = target.erasure
+        if let Some(Erasure { incarnation, .. }) = erasure
             && !target.is_erased
             && now >= target.erase_at
         {
@@ -335,11 +352,16 @@ impl ReplicaController {
         if row.deleted.is_some() || now < target.start_at || running.any(|running| running.name == row.name) {
             return None;
         }
-        if std::mem::take(&mut target.was_deleted)
+        let was_deleted = std::mem::take(&mut target.was_deleted);
+        let is_recovered = recovered > target.epoch
+            && now >= target.reopen_at
+            && view.recovery.is_some_and(|record| record.unfinished(row.id).is_none());
+        if (was_deleted || is_recovered)
             && target.member.is_none()
-            && target.erasure.is_none()
+            && erasure.is_none()
             && view.replicas.contains_key(&row.number)
         {
+            target.reopen_at = now + self.timings.retry_interval;
             return Some(ReplicaAction::Reopen(row.number));
         }
         // A disk becomes trusted within seconds of a start, and the node should then join without a delay.

@@ -16,6 +16,7 @@ struct TestNode {
     controller: ReplicaController,
     is_running: bool,
     is_disk_full: bool,
+    recovery: Option<RecoveryRecord>,
     saved: Vec<DeletionAge>,
 }
 
@@ -26,6 +27,7 @@ impl TestNode {
             controller: ReplicaController::new(MEMBER.node, ReplicaTimings::default(), Vec::new()),
             is_running,
             is_disk_full: false,
+            recovery: None,
             saved: Vec::new(),
         }
     }
@@ -50,6 +52,7 @@ impl TestNode {
             keyspaces: &self.cluster.default.machine.reader().keyspaces(),
             is_trusted: true,
             is_disk_full: self.is_disk_full,
+            recovery: self.recovery.as_ref(),
             // The catalogue does not have number 9 yet, so no step may touch it.
             replicas: [(1, replica), (9, LocalReplica::default())].into(),
         };
@@ -142,6 +145,33 @@ fn a_purged_keyspace_stops_before_its_data_is_removed_and_its_name_is_reused() {
     let keyspaces = node.cluster.default.machine.reader().keyspaces();
     let opens = [1, 2, 3].map(|number| opens_at_start(&keyspaces, number, Some(MEMBER), Some(MEMBER), false));
     assert_eq!(opens, [false, true, true]);
+}
+
+#[test]
+fn a_departed_replica_that_a_recovery_has_continued_is_reopened_and_not_erased() {
+    let mut node = TestNode::new(false);
+    node.cluster.place(&["r0"]);
+    node.cluster.run(3);
+    let row = node.cluster.row();
+    let record = |phase: &str, later_epochs: u64| {
+        let log = serde_json::json!({
+            "keyspace": {"name": "orders", "number": 1}, "verdict": {"verdict": "no_loss"}, "is_sealed": true,
+            "system": "majority", "roles": [], "epoch": row.newest().unwrap().epoch().0 + later_epochs,
+        });
+        let record = serde_json::json!({
+            "cluster_id": 0, "generation": [1], "lossy": [], "phase": phase, "survivors": [4], "lost": [],
+            "logs": {row.id.to_string(): log},
+        });
+        serde_json::from_value(record).unwrap()
+    };
+    node.recovery = record("installing", 1);
+    assert_eq!(node.step(0), [ReplicaAction::Start(row.clone())]);
+    node.recovery = record("finished", 1);
+    assert_eq!(node.step(5), [ReplicaAction::Reopen(1)]);
+    node.is_running = true;
+    assert_eq!(node.step(5), []);
+    node.recovery = record("finished", 0);
+    assert_eq!(node.step(5), [ReplicaAction::Stop(1)]);
 }
 
 #[test]

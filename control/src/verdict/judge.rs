@@ -9,8 +9,8 @@ use quorum::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem, Voters
 use super::cause::{Causes, summary};
 use super::tolerance::units;
 use super::{
-    AbsentMember, Compliance, KeyspaceVerdict, LeaderFault, LinkVerdict, LogObservation, Observation, Reason,
-    ReplicaReport, Residency, State, Tolerance, ToleranceCache, Verdict,
+    AbsentMember, Compliance, FencedMember, KeyspaceVerdict, LeaderFault, LinkVerdict, LogObservation, Observation,
+    Reason, ReplicaReport, Residency, State, Tolerance, ToleranceCache, Verdict,
 };
 use crate::abstention::Abstention;
 use crate::full_disks::FullDisks;
@@ -59,6 +59,7 @@ pub fn judge(observation: &Observation, cache: &mut ToleranceCache) -> Verdict {
             .collect(),
         zone_mismatches: observation.find_zone_mismatches(),
         expiring_certificates: observation.tls.find_expiring(&observation.members),
+        fenced_data: FencedMember::list(&observation.fenced, &observation.members),
         recovery_advice: None,
         url_mismatches: observation.tls.find_url_mismatches(&observation.members),
         keyspaces,
@@ -125,7 +126,7 @@ impl<'a> ObservedLog<'a> {
             && voters
                 .iter()
                 .all(|(known, voting)| !voting.is_disjoint(known.leaders()));
-        let residency = row.and_then(|row| Residency::of(row, cluster));
+        let residency = row.and_then(|row| Residency::of(row, cluster, &self.observation.fenced));
         let consistency = self.report.and_then(|report| report.consistency.as_ref());
         let verdict = KeyspaceVerdict {
             name: row.map_or(DEFAULT_KEYSPACE, |row| &row.name).to_owned(),

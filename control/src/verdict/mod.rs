@@ -8,6 +8,7 @@ mod absence;
 mod cause;
 mod consistency;
 mod expiry;
+mod fenced;
 mod judge;
 mod links;
 mod observation;
@@ -26,6 +27,7 @@ use serde::{Deserialize, Serialize};
 pub use absence::AbsentMember;
 pub use consistency::Consistency;
 pub use expiry::{CertificateInfo, CertificateKind, ExpiryLevel};
+pub use fenced::{FencedData, FencedMember, FencedReports};
 pub use judge::judge;
 pub use links::LinkVerdict;
 pub use observation::{LeaderFault, LogObservation, Observation, ReplicaReport};
@@ -59,6 +61,9 @@ pub struct Verdict {
     /// The members that advertise `http://` for a port that requires TLS.
     #[serde(default)]
     pub url_mismatches: Vec<UrlMismatch>,
+    /// The members that keep data from before a recovery.
+    #[serde(default)]
+    pub fenced_data: Vec<FencedMember>,
     /// The next command during a recovery from a lost quorum, or an outage that may need one. The node adds it.
     pub recovery_advice: Option<String>,
     /// All keyspaces that are not deleted, starting with `default`.
@@ -186,6 +191,7 @@ impl Verdict {
             zone_mismatches: self.zone_mismatches.clone(),
             expiring_certificates: self.expiring_certificates.clone(),
             url_mismatches: self.url_mismatches.clone(),
+            fenced_data: self.fenced_data.clone(),
             recovery_advice: self.recovery_advice.clone(),
             keyspaces: vec![keyspace.clone()],
         })

@@ -7,7 +7,7 @@ use quorum::{Member, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 use storage::machine::Keyspace;
 
-use super::{Consistency, Reason, TlsObservation, ZoneMismatch, ZoneReport};
+use super::{Consistency, FencedReports, Reason, TlsObservation, ZoneMismatch, ZoneReport};
 use crate::abstention::Abstention;
 use crate::links::FailedLink;
 use crate::mutant::{ControlMutant, mutated};
@@ -29,6 +29,8 @@ pub struct Observation {
     pub zone_reports: BTreeMap<NodeId, ZoneReport>,
     /// What the nodes report about their certificates.
     pub tls: TlsObservation,
+    /// What the nodes report about their fenced data.
+    pub fenced: FencedReports,
     /// All logs that are not deleted, starting with `default`.
     pub logs: Vec<LogObservation>,
 }

@@ -3,8 +3,8 @@
 use quorum::{Member, NodeId};
 use storage::machine::Keyspace;
 
-use super::Compliance;
 use super::observation::relabeled;
+use super::{Compliance, FencedReports};
 
 /// The state of a placement under the nodes' current labels.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,6 +13,8 @@ pub struct Residency {
     pub is_met: bool,
     /// The cluster's members that are due to erase a copy.
     pub unerased: Vec<NodeId>,
+    /// Those of them whose copy is fenced data, which only an administrator deletes.
+    pub fenced: Vec<NodeId>,
     /// Whether only the members inside the regions have a copy. It is unknown once a node has left the cluster with one.
     pub erased: Compliance,
 }
@@ -20,7 +22,7 @@ pub struct Residency {
 impl Residency {
     /// Judges a keyspace's placement, if it has one. `cluster` has the members of `default`.
     #[must_use]
-    pub fn of(row: &Keyspace, cluster: &[Member]) -> Option<Residency> {
+    pub fn of(row: &Keyspace, cluster: &[Member], reports: &FencedReports) -> Option<Residency> {
         let placement = row.placement.as_deref()?;
         let newest = row.newest()?;
         let is_inside = |member: &Member| row.allows(&relabeled(member, cluster).region);
@@ -32,12 +34,24 @@ impl Residency {
         // During a move, the log still needs the copies outside.
         if placement.met {
             unerased.extend(&outside);
-            unerased.sort_unstable();
-            unerased.dedup();
         }
+        let (mut fenced, mut is_uncertain) = (Vec::new(), false);
+        for (node, report) in reports
+            .iter()
+            .filter(|(node, _)| current(**node).is_none() || is_outside(node))
+        {
+            match report {
+                Some(data) if data.keyspaces.contains(&row.name) && is_outside(node) => fenced.push(*node),
+                Some(data) if !data.keyspaces.contains(&row.name) && !data.has_unknown_keyspaces => {}
+                _ => is_uncertain |= row.erasure(*node, None).is_some(),
+            }
+        }
+        unerased.extend(&fenced);
+        unerased.sort_unstable();
+        unerased.dedup();
         let erased = if !unerased.is_empty() || !outside.is_empty() {
             Compliance::Unmet
-        } else if row.copies().any(|node| current(node).is_none()) {
+        } else if is_uncertain || row.copies().any(|node| current(node).is_none()) {
             Compliance::Unknown
         } else {
             Compliance::Met
@@ -45,6 +59,7 @@ impl Residency {
         Some(Residency {
             is_met: placement.met && newest.members().iter().all(is_inside),
             unerased,
+            fenced,
             erased,
         })
     }

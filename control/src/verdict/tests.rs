@@ -66,6 +66,7 @@ fn cluster(count: u64) -> Observation {
         assumed_down: BTreeSet::new(),
         failed_links: Vec::new(),
         zone_reports: BTreeMap::new(),
+        fenced: BTreeMap::new(),
         tls: TlsObservation::default(),
         logs,
     }
@@ -202,7 +203,7 @@ fn goals_and_placements_are_judged_by_the_current_labels() {
     let keyspace = &verdict(&observation).keyspaces[1];
     assert_eq!([keyspace.placement, keyspace.erased], [Some(Compliance::Unmet); 2]);
     let row = observation.logs[1].row.as_ref().expect("a keyspace");
-    let residency = Residency::of(row, &observation.members).expect("it is placed");
+    let residency = Residency::of(row, &observation.members, &observation.fenced).expect("it is placed");
     assert_eq!(residency.unerased, [NodeId(4)]);
 }
 

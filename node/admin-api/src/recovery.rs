@@ -1,6 +1,7 @@
-//! Recovery from a lost quorum, and the return of the lost nodes. Both requests are safe to repeat.
+//! Recovery from a lost quorum, and the return of the lost nodes. All requests are safe to repeat.
 
 use control::recovery::{KeyspaceVerdict, RecoveryRisk};
+use control::verdict::FencedMember;
 use serde::{Deserialize, Serialize};
 
 /// A `POST` of a [`RecoverRequest`] returns a [`RecoverResponse`].
@@ -8,6 +9,9 @@ pub const PATH: &str = "/v1/recovery";
 
 /// A `POST` of a [`RejoinRequest`] takes the next steps, and returns a [`RejoinResponse`].
 pub const REJOIN_PATH: &str = "/v1/recovery/rejoin";
+
+/// A `POST` of a [`DeleteFencedRequest`] returns a [`DeleteFencedResponse`].
+pub const DELETE_FENCED_PATH: &str = "/v1/recovery/delete-fenced";
 
 /// Asks the survivors to go on without some nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -32,6 +36,9 @@ pub struct RecoverResponse {
     pub changed: bool,
     /// The names of the lost nodes.
     pub lost: Vec<String>,
+    /// The names of the survivors whose disks are full afterwards, or nearly so.
+    #[serde(default)]
+    pub full_disks: Vec<String>,
     /// The risks that must be accepted.
     pub risks: Vec<RecoveryRisk>,
     /// All keyspaces, starting with `default`.
@@ -79,4 +86,28 @@ pub struct RejoinResponse {
     pub still_lost: Vec<String>,
     /// The deleted keyspaces that the nodes have not got back. After an undelete, another request restores them.
     pub deleted: Vec<String>,
+    /// At the end: a sentence for each role and quorum system that differs from the one before the recovery.
+    #[serde(default)]
+    pub kept: Vec<String>,
+}
+
+/// Asks nodes to delete the data that they have set aside when they were fenced.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DeleteFencedRequest {
+    /// The regions, names or numbers of the nodes.
+    pub nodes: Vec<String>,
+    /// The accepted risks.
+    #[serde(default)]
+    pub accept: Vec<RecoveryRisk>,
+    /// Whether to only list the data.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// The data that was deleted, or would be.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DeleteFencedResponse {
+    /// Those of the nodes that had any.
+    pub members: Vec<FencedMember>,
 }

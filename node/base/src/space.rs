@@ -65,7 +65,13 @@ pub fn headroom(free: u64, reserve: u64) -> u64 {
 /// by an eighth, so that the result does not flap.
 #[must_use]
 pub fn has_enough_space(free: u64, least: u64, before: bool) -> bool {
-    free >= if before { least } else { least.saturating_add(least / 8) }
+    free >= if before { least } else { resume_threshold(least) }
+}
+
+/// Returns the free space from which a disk that has had less than `least` bytes has enough again.
+#[must_use]
+pub fn resume_threshold(least: u64) -> u64 {
+    least.saturating_add(least / 8)
 }
 
 /// A number of bytes, displayed in binary units as in the settings.

@@ -24,7 +24,7 @@ use storage::machine::AdminRole;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use transport::frames::FrameScope;
-use transport::{Credentials, PeerAddress, Transport, TransportError, call_within};
+use transport::{Credentials, PeerAddress, PeerCallError, Transport, TransportError, call_within};
 
 use crate::announcements::LockReport;
 use crate::recovery_messages::{RecoveryCall, RecoveryReply};
@@ -260,8 +260,8 @@ pub(crate) struct KeyspaceVoters {
 pub(crate) enum CallError {
     #[error("the certificates of this node cannot be used: {0}")]
     Credentials(#[from] TransportError),
-    #[error("{0}")]
-    Connection(String),
+    #[error(transparent)]
+    Connection(Box<PeerCallError>),
     #[error("the call timed out")]
     Timeout,
     #[error("invalid response: {0}")]
@@ -345,7 +345,7 @@ impl CallClient {
         .await;
         let answer = answer.map_err(|_elapsed| CallError::Timeout)?;
         Ok(serde_json::from_slice(
-            &answer.map_err(|error| CallError::Connection(error.to_string()))?,
+            &answer.map_err(|error| CallError::Connection(error.into()))?,
         )?)
     }
 

@@ -135,6 +135,8 @@ impl ClusterLogs {
             timeout(REMOTE_TIMEOUT, self.poll_through_peers(&mut remote)),
         );
         keyspaces.extend(served.into_iter().chain(remote.into_values()));
+        let cluster = self.default.status();
+        (keyspaces.iter_mut()).for_each(|log| log.excluded_disks.clone_from(&cluster.excluded_disks));
         keyspaces.sort_by(|one, other| one.name().cmp(other.name()));
         Ok(keyspaces)
     }

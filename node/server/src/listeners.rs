@@ -169,6 +169,7 @@ impl ServiceBuilder {
             memory: self.budget,
             command: tokio::sync::Mutex::default(),
         });
+        recovery.start_fenced_reports();
         tokio::spawn(call_server::run(
             calls,
             pages.clone(),

@@ -114,6 +114,9 @@ pub struct PlacementStatus {
     pub backup: String,
     /// The names of the nodes that have left the keyspace or its regions, and have not erased their replicas yet.
     pub unerased: Vec<String>,
+    /// Those of them whose copy is fenced data, which only an administrator deletes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fenced: Vec<String>,
 }
 
 impl KeyspaceStatus {

@@ -143,6 +143,9 @@ pub struct NodeStatus {
     /// In `default`: the recovery whose lost nodes have neither rejoined nor been removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryStatus>,
+    /// The disks that this recovery has excluded, each with its incarnation in `default`. All logs have them.
+    #[serde(skip)]
+    pub excluded_disks: BTreeMap<quorum::NodeId, quorum::Incarnation>,
     /// The configurations that are not retired, oldest first: one, or two during a change.
     #[serde(default)]
     pub configurations: Vec<ConfigurationStatus>,

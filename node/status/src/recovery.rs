@@ -18,8 +18,9 @@ pub struct RecoveryStatus {
 }
 
 impl NodeStatus {
-    /// Derives [`NodeStatus::recovery`] from the node's record, if this is the status of `default`.
+    /// Derives [`NodeStatus::recovery`] and [`NodeStatus::excluded_disks`] from the node's record.
     pub fn set_recovery(&mut self, record: Option<&RecoveryRecord>) {
+        self.excluded_disks = record.map(RecoveryRecord::excluded_disks).unwrap_or_default();
         let members = self.newest().map_or(&[][..], |newest| &newest.configuration.members);
         let recovery = record
             .filter(|record| record.cluster_id == self.cluster_id)

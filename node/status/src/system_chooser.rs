@@ -24,6 +24,7 @@ impl NodeStatus {
             goal: self.goal.as_ref().map(ChooserGoal::from),
             home: self.home.clone(),
             round_trips: self.round_trips(),
+            excluded_disks: self.excluded_disks.clone(),
         }
     }
 }

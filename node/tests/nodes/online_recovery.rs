@@ -1,8 +1,10 @@
 //! `synod recover --lost` and `--rejoin` on running nodes.
 
 mod evidence;
+mod rejoin;
 mod repeats;
 mod revisions;
+mod space;
 
 use std::time::Duration;
 

@@ -107,6 +107,17 @@ pub enum PeerCallError {
     Read(#[from] ReadToEndError),
 }
 
+impl PeerCallError {
+    /// Returns whether the callee has proved its identity and has started, but has refused the call.
+    pub fn is_refusal(&self) -> bool {
+        match self {
+            Self::Rejected(PeerRejection::RefusedByPeer(reason)) => *reason != Self::Starting.to_string(),
+            Self::Rejected(PeerRejection::UntrustedByPeer) => true,
+            _ => false,
+        }
+    }
+}
+
 impl Transport {
     /// Starts accepting calls, and returns the channel that receives them. Until then, calls are rejected.
     pub fn accept_calls(&self) -> mpsc::Receiver<IncomingCall> {

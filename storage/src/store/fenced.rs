@@ -1,4 +1,4 @@
-//! The changes that a recovery makes to a data directory. Nothing deletes the data that it sets aside.
+//! The changes that a recovery makes to a data directory.
 
 use std::path::Path;
 use std::{fs, io};
@@ -30,6 +30,14 @@ impl Store {
         }
         sync(to)?;
         sync(dir)
+    }
+
+    /// Returns the bytes in a data directory that no node uses.
+    ///
+    /// # Errors
+    /// Fails if one of its entries cannot be read.
+    pub fn directory_bytes(dir: &Path) -> io::Result<u64> {
+        crate::inspect::size(dir).map_err(io::Error::other)
     }
 
     /// Marks a directory without a store as [partly created](super::DirectoryStatus::HalfMade), so that one can be created

@@ -45,7 +45,8 @@ impl Cluster {
         Cluster::prepare_all("test", regions.len() as u64, system, &[], "", regions)
     }
 
-    fn prepare_all(
+    /// Prepares a cluster with the options of all other constructors.
+    pub fn prepare_all(
         name: &str,
         count: u64,
         system: &str,

@@ -45,8 +45,10 @@ pub(super) fn find_lineage<'s>(
 }
 
 fn read_record(dir: &Path) -> Result<StoredRecord<'_>, RecoverError> {
-    let (own, fenced_by) = match read_json(&dir.join(RecoveryRecord::FILE_NAME))? {
-        Some(record) if is_fenced_by(dir, &record) => {
+    let file = dir.join(RecoveryRecord::FILE_NAME);
+    let is_marked = read_json(&file)?.is_some_and(|json: serde_json::Value| json[RecoveryRecord::FENCED_FIELD] == true);
+    let (own, fenced_by) = match read_json(&file)? {
+        Some(record) if is_marked || is_fenced_by(dir, &record) => {
             (read_json(&dir.join(RecoveryRecord::OWN_FILE_NAME))?, Some(record))
         }
         own => {
@@ -58,7 +60,7 @@ fn read_record(dir: &Path) -> Result<StoredRecord<'_>, RecoverError> {
     Ok(StoredRecord { dir, own, fenced_by })
 }
 
-/// A copy may have another name, or only the keyspaces without the journal that names its owner.
+/// Recognizes a directory that release 0.5 has fenced. A copy may have another name, or lack the journal with its owner.
 fn is_fenced_by(dir: &Path, record: &RecoveryRecord) -> bool {
     let has_name = |dir: PathBuf| {
         dir.file_name()

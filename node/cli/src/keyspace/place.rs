@@ -229,7 +229,9 @@ impl MoveWatcher<'_> {
             let is_late = started_at.elapsed() > timeout;
             match self.poll() {
                 Some((shown, mut placement)) => {
-                    placement.unerased.retain(|node| self.is_running(node));
+                    placement
+                        .unerased
+                        .retain(|node| self.is_running(node) && !placement.fenced.contains(node));
                     if placement.unerased.is_empty() || is_late {
                         return Ok(shown);
                     }
@@ -262,7 +264,13 @@ impl MoveWatcher<'_> {
         });
         placed.max_by_key(|(shown, placement)| {
             let erased = std::cmp::Reverse(placement.unerased.len());
-            (placement.version, placement.met, shown.epoch, erased)
+            (
+                placement.version,
+                placement.met,
+                shown.epoch,
+                placement.fenced.len(),
+                erased,
+            )
         })
     }
 
@@ -282,7 +290,7 @@ impl MoveWatcher<'_> {
     fn print_placed(&self, placed: &KeyspaceStatus) {
         let (name, members) = (self.name, &placed.members);
         let unerased = placed.placement.iter().flat_map(|placement| &placement.unerased);
-        let warnings = unerased.map(|node| self.unerased_warning(node));
+        let warnings = unerased.map(|node| self.unerased_warning(placed, node));
         for warning in warnings.chain(backup_warning(placed, &self.live)) {
             print_step("warning", &warning);
         }
@@ -294,9 +302,11 @@ impl MoveWatcher<'_> {
         );
     }
 
-    fn unerased_warning(&self, node: &str) -> String {
+    fn unerased_warning(&self, placed: &KeyspaceStatus, node: &String) -> String {
         let name = self.name;
-        if self.is_running(node) {
+        if placed.placement.iter().any(|placement| placement.fenced.contains(node)) {
+            format!("WARNING: {node} keeps a copy of {name} in its fenced data: synod recover --delete-fenced {node}")
+        } else if self.is_running(node) {
             format!("WARNING: {node} has not erased its copy of {name} yet; its log shows why")
         } else {
             format!("WARNING: {node} is down, and keeps its copy of {name} until it starts")

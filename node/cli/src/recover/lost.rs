@@ -81,7 +81,12 @@ fn consequences(response: &RecoverResponse) -> Vec<String> {
             "A keyspace without a replica resumes when its nodes return. Otherwise delete it, and restore it from a backup."
         });
     }
-    lines.into_iter().map(str::to_owned).collect()
+    let full = response.full_disks.iter().map(|name| {
+        format!(
+            "WARNING: the disk of {name} is (nearly) full. Keyspaces that need it may accept only reads and deletions."
+        )
+    });
+    lines.into_iter().map(str::to_owned).chain(full).collect()
 }
 
 fn next_steps(request: &RecoverRequest, response: &RecoverResponse) -> Vec<String> {

@@ -1,5 +1,6 @@
 //! `synod recover`: its arguments, and the choice among its modes.
 
+mod delete_fenced;
 mod inspect;
 mod lost;
 mod offline;
@@ -23,8 +24,9 @@ use crate::output::{exit_code, invalid_usage};
 
 /// Disaster recovery: goes on without a region that has taken the quorum with it, and takes it back later
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("mode").required(true).args(["lost", "rejoin", "inspect", "from"])))]
-#[command(group(ArgGroup::new("online").args(["lost", "rejoin"]).conflicts_with_all(["settings", "keyspace", "to", "report", "accepted"])))]
+#[command(group(ArgGroup::new("mode").required(true).args(["lost", "rejoin", "delete_fenced", "inspect", "from"])))]
+#[command(group(ArgGroup::new("online").args(["lost", "rejoin", "delete_fenced"])
+    .conflicts_with_all(["settings", "keyspace", "to", "report", "accepted"])))]
 #[command(after_help = "\
 Examples:
   synod recover --lost dc2 --dry-run    # what would each keyspace lose?
@@ -33,6 +35,7 @@ Examples:
 
   # on a node that has returned: export the writes that the cluster lacks
   synod recover --inspect /var/lib/synod/node --settings synod.toml --to lost-writes
+  synod recover --delete-fenced dc2     # afterwards; lists that data, and deletes it with --yes
 
 Nodes that are only partitioned may still commit. Stop them, or cut off their clients, and never recover both sides. \
 --lost and --rejoin can be interrupted and repeated.
@@ -57,6 +60,9 @@ pub(super) struct Arguments {
     /// Takes these lost regions or nodes back, and restores the quorum systems
     #[arg(long, value_name = "REGION|NODE", value_delimiter = ',', requires = "yes")]
     rejoin: Vec<String>,
+    /// Deletes the data that these regions or nodes have set aside when they were fenced; without --yes, only lists it
+    #[arg(long, value_name = "REGION|NODE", value_delimiter = ',')]
+    delete_fenced: Vec<String>,
     /// Exports the data that a fenced node has set aside in this data directory; may be repeated
     #[arg(long, value_name = "DIR", requires_all = ["settings", "to"])]
     inspect: Vec<PathBuf>,
@@ -66,10 +72,10 @@ pub(super) struct Arguments {
     /// With --lost: shows the verdict for each keyspace, and changes nothing
     #[arg(long, conflicts_with_all = ["rejoin", "inspect", "from"])]
     dry_run: bool,
-    /// Confirms --lost or --rejoin
+    /// Confirms --lost, --rejoin or --delete-fenced
     #[arg(long)]
     yes: bool,
-    /// With --lost: accepts a risk; may be repeated
+    /// With --lost or --delete-fenced: accepts a risk; may be repeated
     #[arg(long, value_name = "RISK", value_delimiter = ',', conflicts_with_all = ["rejoin", "inspect", "from"])]
     accept_risk: Vec<RiskKind>,
     /// With --rejoin: how long to wait for the nodes to catch up
@@ -109,6 +115,10 @@ enum RiskKind {
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let client = || AdminClient::new(&arguments.admin, &arguments.credentials);
     let keyspace = arguments.keyspace.as_deref();
+    let accept = arguments.accept_risk.iter().map(|risk| match risk {
+        RiskKind::LostWrites => RecoveryRisk::LostWrites,
+        RiskKind::NoQuorum => RecoveryRisk::NoQuorum,
+    });
     match arguments.settings.as_ref().zip(arguments.to.as_ref()) {
         Some((settings, to)) if arguments.from.is_empty() => inspect::run(&arguments.inspect, settings, keyspace, to),
         Some((settings, to)) => offline::run(&offline::Arguments {
@@ -119,6 +129,14 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
             to: to.clone(),
             report: arguments.report.clone(),
         }),
+        None if !arguments.delete_fenced.is_empty() => {
+            let request = admin_api::recovery::DeleteFencedRequest {
+                nodes: arguments.delete_fenced.clone(),
+                accept: accept.collect(),
+                dry_run: arguments.dry_run || !arguments.yes,
+            };
+            exit_code("recover", delete_fenced::run(client(), &request))
+        }
         None if arguments.lost.is_empty() => {
             exit_code("recover", rejoin::run(client(), &arguments.rejoin, arguments.wait))
         }
@@ -129,10 +147,6 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
             ),
         ),
         None => {
-            let accept = arguments.accept_risk.iter().map(|risk| match risk {
-                RiskKind::LostWrites => RecoveryRisk::LostWrites,
-                RiskKind::NoQuorum => RecoveryRisk::NoQuorum,
-            });
             let request = admin_api::recovery::RecoverRequest {
                 lost: arguments.lost.clone(),
                 accept: accept.collect(),

@@ -35,6 +35,7 @@ pub(super) fn run(mut client: AdminClient, nodes: &[String], wait: Duration) -> 
         names if names.is_empty() => "The recovery is complete.".to_owned(),
         names => format!("The earlier quorum systems return with the other lost nodes: {names}."),
     };
+    rest.extend(response.kept.iter().map(|line| format!("\n{line}.")));
     if !response.deleted.is_empty() {
         rest += &format!(
             "\nThese deleted keyspaces remain only on the survivors: {}. If you undelete one, repeat this command.",

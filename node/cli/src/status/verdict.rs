@@ -30,6 +30,7 @@ pub(super) fn summary(
     let text = line + &describe_links(&verdict.failed_links);
     let text = describe_diverged(verdict)
         .chain(verdict.recovery_advice.clone())
+        .chain(describe_fenced(verdict))
         .fold(text, |text, line| format!("{text}\n{line}"));
     let text = text + &describe_tls(verdict);
     let mismatches = verdict.zone_mismatches.iter();
@@ -44,6 +45,17 @@ fn describe_diverged(verdict: &Verdict) -> impl Iterator<Item = String> {
             keyspace.name,
             keyspace.mismatch.as_ref()?
         ))
+    })
+}
+
+/// Returns a line on the data from before recoveries, if members keep any.
+fn describe_fenced(verdict: &Verdict) -> Option<String> {
+    let names = Vec::from_iter(verdict.fenced_data.iter().map(|member| member.name.as_str())).join(",");
+    let size = base::space::ByteSize(verdict.fenced_data.iter().map(|member| member.data.bytes).sum());
+    (!names.is_empty()).then(|| {
+        format!(
+            "{size} from before a recovery remain in fenced/. To review them: synod recover --delete-fenced {names}"
+        )
     })
 }
 

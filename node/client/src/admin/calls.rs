@@ -9,7 +9,9 @@ use admin_api::keyspaces::{self, KeyspaceRequest};
 use admin_api::leadership::{self, LeaderMoved, MoveLeaderRequest};
 use admin_api::maintenance::{self, PermitRequest};
 use admin_api::reconfigure::{self, ChangeRequest, ChangeResponse};
-use admin_api::recovery::{self, RecoverRequest, RecoverResponse, RejoinRequest, RejoinResponse};
+use admin_api::recovery::{
+    self, DeleteFencedRequest, DeleteFencedResponse, RecoverRequest, RecoverResponse, RejoinRequest, RejoinResponse,
+};
 use admin_api::revocations::{self, RevocationRequest, RevokedNode};
 use admin_api::rollback::{self, RollbackRequest, RollbackStatus};
 use admin_api::tokens::{self, CreatedToken, TokenList, TokenRequest};
@@ -134,6 +136,18 @@ pub fn rejoin(request: &RejoinRequest) -> Call<RejoinResponse> {
         recovery::REJOIN_PATH,
         RetryPolicy::For(REJOIN_TIMEOUT),
         "online recovery",
+    )
+    .with_body(request)
+    .with_processing_time(REJOIN_TIMEOUT)
+}
+
+/// Deletes or lists the data that nodes have set aside when they were fenced.
+pub fn delete_fenced(request: &DeleteFencedRequest) -> Call<DeleteFencedResponse> {
+    Call::new(
+        "POST",
+        recovery::DELETE_FENCED_PATH,
+        EachEndpoint,
+        "the deletion of fenced data",
     )
     .with_body(request)
     .with_processing_time(REJOIN_TIMEOUT)

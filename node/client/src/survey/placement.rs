@@ -50,6 +50,9 @@ pub fn describe(keyspace: &KeyspaceStatus) -> Option<String> {
     if !placement.unerased.is_empty() {
         parts.push(format!("NOT ERASED YET on {}", placement.unerased.join(", ")));
     }
+    if !placement.fenced.is_empty() {
+        parts.push(format!("fenced data on {}", placement.fenced.join(", ")));
+    }
     match placement.backup.as_str() {
         CLUSTER_BACKUP => {}
         NO_BACKUP => parts.push("no continuous backup".to_owned()),
@@ -74,6 +77,7 @@ mod tests {
                 met,
                 backup: backup.to_owned(),
                 unerased: owned(unerased),
+                fenced: Vec::new(),
             }),
             ..KeyspaceStatus::default()
         })

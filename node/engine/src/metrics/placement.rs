@@ -3,7 +3,7 @@
 //! They come from the catalogue, so every node exports them, with or without a replica. A Prometheus that scrapes only
 //! one region then still sees a move that is stuck, or a copy on a node that is down.
 
-use control::verdict::Residency;
+use control::verdict::{FencedReports, Residency};
 use prometheus::proto::{MetricFamily, MetricType};
 use status::NodeStatus;
 use storage::machine::Keyspace;
@@ -12,11 +12,16 @@ use super::sums::{family, gauge_of};
 
 /// Adds the placement metrics of the keyspaces in `catalogue` to `page`, which is sorted by name. `cluster` is the status
 /// of `default`.
-pub fn add<'a>(page: &mut Vec<MetricFamily>, catalogue: impl Iterator<Item = &'a Keyspace>, cluster: &NodeStatus) {
+pub fn add<'a>(
+    page: &mut Vec<MetricFamily>,
+    catalogue: impl Iterator<Item = &'a Keyspace>,
+    cluster: &NodeStatus,
+    fenced: &FencedReports,
+) {
     let Some(cluster) = cluster.newest() else { return };
     let (mut regions, mut met, mut unerased) = (Vec::new(), Vec::new(), Vec::new());
     for keyspace in catalogue.filter(|keyspace| keyspace.deleted.is_none()) {
-        let residency = Residency::of(keyspace, &cluster.configuration.members);
+        let residency = Residency::of(keyspace, &cluster.configuration.members, fenced);
         let (Some(placement), Some(residency)) = (&keyspace.placement, residency) else {
             continue;
         };

@@ -88,8 +88,8 @@ impl SnapshotProgress {
             SnapshotAbortReason::Refused if refusal.is_empty() => "this node's disk is too slow".to_owned(),
             SnapshotAbortReason::Refused => format!("the snapshot from node {peer} cannot be used: {refusal}"),
             SnapshotAbortReason::NoRoom => format!(
-                "this node's disk has too little free space{lack}: enlarge it, or free space. Once the node is stopped, its outdated \
-                 `state` and any `state.damaged` may be removed"
+                "this node's disk has too little free space{lack}: enlarge it, or free space, such as any data in \
+                 fenced/. Once the node is stopped, its outdated `state` and any `state.damaged` may be removed"
             ),
         };
         (failures.applied, failures.furthest) = (applied, failures.furthest.max(bytes));

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use control::links::find_failed;
-use control::verdict::{LogObservation, Observation, ReplicaReport, ToleranceCache, Verdict, judge};
+use control::verdict::{FencedReports, LogObservation, Observation, ReplicaReport, ToleranceCache, Verdict, judge};
 use quorum::NodeId;
 use status::NodeStatus;
 use storage::machine::Keyspace;
@@ -50,6 +50,8 @@ pub(crate) struct Observer {
     caller: Option<CallClient>,
     zone_reports: ZoneReports,
     tls_reports: TlsReports,
+    /// What the members have last reported about their fenced data.
+    pub(crate) fenced: tokio::sync::watch::Sender<FencedReports>,
     fetched: tokio::sync::Mutex<Option<(Instant, RemoteLogs)>>,
     tolerances: Mutex<ToleranceCache>,
 }
@@ -79,6 +81,14 @@ impl AdminState {
     pub(crate) fn links(&self) -> Vec<Link> {
         let caller = self.others.as_ref().and_then(|others| others.observer.caller.as_ref());
         caller.map(CallClient::links).unwrap_or_default()
+    }
+
+    pub(crate) fn fenced_reports(&self) -> FencedReports {
+        let reports = self
+            .others
+            .as_ref()
+            .map(|others| others.observer.fenced.borrow().clone());
+        reports.unwrap_or_default()
     }
 
     /// Observes all logs. Only the admin state of `default` can do that.
@@ -113,6 +123,7 @@ impl AdminState {
             failed_links: find_failed(&to_reports(&self.links())),
             zone_reports: others.observer.zone_reports.list(),
             tls: others.observer.tls_reports.observe(),
+            fenced: self.fenced_reports(),
             logs,
         })
     }

@@ -144,7 +144,12 @@ impl AdminState {
         if let Some(others) = &self.others {
             others.gather(&mut own);
             let known = others.present.keyspaces().unwrap_or_default();
-            placement::add(&mut own, known.catalogue.values(), &self.requests.status());
+            placement::add(
+                &mut own,
+                known.catalogue.values(),
+                &self.requests.status(),
+                &self.fenced_reports(),
+            );
         }
         own
     }

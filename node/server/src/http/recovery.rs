@@ -1,15 +1,18 @@
-//! The admin routes of `synod recover --lost` and `--rejoin`.
+//! The admin routes of `synod recover --lost`, `--rejoin` and `--delete-fenced`.
 
 use std::sync::Arc;
 
 use admin_api::FailureBody;
-use admin_api::recovery::{PATH, REJOIN_PATH, RecoverRequest, RecoverResponse, RejoinRequest, RejoinResponse};
+use admin_api::recovery::{
+    DELETE_FENCED_PATH, DeleteFencedRequest, DeleteFencedResponse, PATH, REJOIN_PATH, RecoverRequest, RecoverResponse,
+    RejoinRequest, RejoinResponse,
+};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Extension, Json, Router};
-use control::recovery::RecoveryError;
+use control::recovery::{RecoveryError, RecoveryRisk};
 
 use super::audit::AuditEntry;
 use crate::recovery::{ExecutionError, RecoveryService};
@@ -18,19 +21,32 @@ pub(crate) fn router(service: Arc<RecoveryService>) -> Router {
     Router::new()
         .route(PATH, post(recover))
         .route(REJOIN_PATH, post(rejoin))
+        .route(DELETE_FENCED_PATH, post(delete_fenced))
         .with_state(service)
 }
 
 /// Describes a request for the audit log, and returns whether it is a dry run.
 pub(super) fn inspect(body: &[u8], audit: &AuditEntry) -> bool {
     serde_json::from_slice(body).is_ok_and(|request: RecoverRequest| {
-        audit.target(request.lost.join(","));
-        audit.detail(
-            "accept",
-            Vec::from_iter(request.accept.iter().map(|risk| risk.name())).join(","),
-        );
+        describe(audit, &request.lost, &request.accept);
         request.dry_run
     })
+}
+
+/// Like [`inspect`], for a deletion of fenced data.
+pub(super) fn inspect_deletion(body: &[u8], audit: &AuditEntry) -> bool {
+    serde_json::from_slice(body).is_ok_and(|request: DeleteFencedRequest| {
+        describe(audit, &request.nodes, &request.accept);
+        request.dry_run
+    })
+}
+
+fn describe(audit: &AuditEntry, nodes: &[String], accept: &[RecoveryRisk]) {
+    audit.target(nodes.join(","));
+    audit.detail(
+        "accept",
+        Vec::from_iter(accept.iter().map(|risk| risk.name())).join(","),
+    );
 }
 
 async fn recover(
@@ -60,6 +76,18 @@ async fn rejoin(
     Ok(Json(response))
 }
 
+async fn delete_fenced(
+    State(service): State<Arc<RecoveryService>>,
+    Extension(audit): Extension<AuditEntry>,
+    Json(request): Json<DeleteFencedRequest>,
+) -> Result<Json<DeleteFencedResponse>, ExecutionError> {
+    service
+        .delete_fenced(request)
+        .await
+        .map(Json)
+        .inspect_err(|error| audit.reason(error))
+}
+
 impl IntoResponse for ExecutionError {
     fn into_response(self) -> Response {
         let (code, body) = match self {
@@ -68,7 +96,7 @@ impl IntoResponse for ExecutionError {
             }
             Self::Refused(RecoveryError::UnknownMember(_))
             | Self::Starting
-            | Self::NotSurvivor
+            | Self::NotForwarded(_)
             | Self::Busy
             | Self::Request(_) => (StatusCode::SERVICE_UNAVAILABLE, FailureBody::refused(&self, true)),
             Self::Interrupted(_) => (StatusCode::GATEWAY_TIMEOUT, FailureBody::unknown(&self, true)),

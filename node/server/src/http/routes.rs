@@ -82,6 +82,8 @@ pub const ROUTES: &[Route] = &[
     route(Admin, "POST", &["/v1/rollback"], "rollback.step", Keyspace),
     route(Admin, "POST", &["/v1/recovery"], "recovery.start", ClusterOrDryRun(recovery::inspect)),
     route(Admin, "POST", &["/v1/recovery/rejoin"], "recovery.rejoin", Cluster),
+    route(Admin, "POST", &["/v1/recovery/delete-fenced"], "recovery.delete_fenced",
+        ClusterOrDryRun(recovery::inspect_deletion)),
     route(Admin, "POST", &["/v1/revocations"], "member.revoke", Cluster),
     route(Admin, "GET", &["/v1/tokens"], "token.list", Query),
     route(Admin, "POST", &["/v1/tokens"], "token.create", Cluster),

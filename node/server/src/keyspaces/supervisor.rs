@@ -273,13 +273,17 @@ impl KeyspaceSupervisor {
             let joined_as = self.roster.member(number);
             (number, LocalReplica { joined_as, running })
         });
+        let recovery = self.shared.node.recovery.subscribe();
+        let participant = recovery.borrow();
         let view = ReplicaView {
+            recovery: participant.record(),
             keyspaces,
             is_trusted,
             is_disk_full: !status.disk.enough,
             replicas: replicas.collect(),
         };
         let actions = self.controller.step(self.started.elapsed(), &view);
+        drop(participant);
         let has_actions = !actions.is_empty();
         for action in actions {
             self.perform(action, is_trusted);

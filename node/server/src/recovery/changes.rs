@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use admin_api::reconfigure::{ChangeRequest, ChangeResponse};
 use control::assessment::Risk;
-use control::recovery::{LogRecord, RecoveryRecord, demote_lost, restore};
+use control::recovery::{RecoveryRecord, RejoinProgress, RejoinView, SupersededError, demote_lost};
 use control::system_chooser::MemberFitError;
 use engine::requests::RequestError;
 use paxos::{RejectionReason, RiskWaivers};
@@ -58,7 +58,7 @@ impl RecoveryService {
         if status.is_changing() {
             return Err(ExecutionError::Changing);
         }
-        if !status.can_commit() {
+        if !status.can_commit() && !status.commits_only_deletions() {
             return Err(RequestError::Refused(RejectionReason::NoQuorum).into());
         }
         Ok(())
@@ -66,49 +66,75 @@ impl RecoveryService {
 
     /// Takes the next step of a rejoin in each of these logs, and returns what the unfinished ones wait for.
     pub(super) async fn restore_all(
+        self: Arc<Self>,
+        logs: Vec<u64>,
+        returned: BTreeSet<NodeId>,
+    ) -> Result<BTreeMap<String, String>, ExecutionError> {
+        let (record, deadline) = (
+            self.state.record().ok_or(SupersededError)?,
+            Instant::now() + WORK_TIMEOUT,
+        );
+        let (mut pending, mut progress) = (BTreeMap::new(), RejoinProgress::default());
+        for (log, before) in logs.iter().filter_map(|log| record.logs.get_key_value(log)) {
+            let result = match Instant::now() < deadline {
+                true => self.restore_log(&record, *log, &returned, &mut progress).await,
+                false => Err(ExecutionError::Changing),
+            };
+            pending.extend(
+                result
+                    .err()
+                    .map(|error| (before.keyspace.name.clone(), error.to_string())),
+            );
+        }
+        self.add_progress(record.id(), &progress).await?;
+        Ok(pending)
+    }
+
+    async fn restore_log(
         &self,
         record: &RecoveryRecord,
-        logs: &[u64],
+        id: u64,
         returned: &BTreeSet<NodeId>,
-    ) -> BTreeMap<String, String> {
-        let (mut pending, deadline) = (BTreeMap::new(), Instant::now() + WORK_TIMEOUT);
-        for before in logs.iter().filter_map(|log| record.logs.get(log)) {
-            if let Err(error) = self.restore_log(before, returned).await {
-                pending.insert(before.keyspace.name.clone(), error.to_string());
-                if Instant::now() > deadline {
-                    break;
-                }
+        progress: &mut RejoinProgress,
+    ) -> Result<(), ExecutionError> {
+        let (log, cluster) = (self.admin_state(&record.logs[&id].keyspace.name)?, self.cluster()?);
+        let status = log.requests.status();
+        let is_current = !status.is_changing() && cluster.epoch().0 >= record.progress.cluster_epoch;
+        let present = status.active_configurations().pop().filter(|_| is_current);
+        let present = present.ok_or(ExecutionError::Changing)?;
+        let step = record.plan_rejoin(&RejoinView {
+            log: id,
+            present: &present,
+            cluster: &cluster,
+            keyspaces: &*log.state.keyspaces().ok_or(ExecutionError::Starting)?,
+            chooser: &status.system_chooser(),
+            returned,
+        });
+        let step = step.map_err(ExecutionError::NoPlace)?;
+        if let Some(next) = &step.next {
+            let request = ChangeRequest {
+                configuration: next.proposal().clone(),
+                // The log had these voters and this system before, so their fault tolerance was accepted. A keyspace
+                // without a surviving replica cannot follow.
+                accept: vec![Risk::OneDisk, Risk::KeyspaceStuck],
+                end_goal: false,
+                strict: true,
+                dry_run: false,
+            };
+            if let ChangeResponse::Refused { reason, .. } | ChangeResponse::Unknown { reason } =
+                reconfigure::execute(&log, request).await
+            {
+                return Err(ExecutionError::ChangeRefused(reason));
             }
         }
-        pending
+        progress.add(id, &step.progress);
+        if id == record.cluster_id {
+            progress.cluster_epoch = step.next.as_ref().unwrap_or(&present).epoch().0;
+        }
+        step.next.map_or(Ok(()), |_| Err(ExecutionError::Changing))
     }
 
-    async fn restore_log(&self, before: &LogRecord, returned: &BTreeSet<NodeId>) -> Result<(), ExecutionError> {
-        let log = self.admin_state(&before.keyspace.name)?;
-        let status = log.requests.status();
-        let present = status.active_configurations().pop().filter(|_| !status.is_changing());
-        let present = present.ok_or(ExecutionError::Changing)?;
-        let Some(next) = restore(&present, before, returned, &status.system_chooser())? else {
-            return Ok(());
-        };
-        let request = ChangeRequest {
-            configuration: next.proposal().clone(),
-            // The log had these voters and this system before, so their fault tolerance was accepted. A keyspace
-            // without a surviving replica cannot follow.
-            accept: vec![Risk::OneDisk, Risk::KeyspaceStuck],
-            end_goal: false,
-            strict: true,
-            dry_run: false,
-        };
-        Err(match reconfigure::execute(&log, request).await {
-            ChangeResponse::Refused { reason, .. } | ChangeResponse::Unknown { reason } => {
-                ExecutionError::ChangeRefused(reason)
-            }
-            ChangeResponse::Chosen { .. } | ChangeResponse::Assessed(_) => ExecutionError::Changing,
-        })
-    }
-
-    fn admin_state(&self, keyspace: &str) -> Result<Arc<AdminState>, ExecutionError> {
+    pub(super) fn admin_state(&self, keyspace: &str) -> Result<Arc<AdminState>, ExecutionError> {
         match keyspace {
             DEFAULT => Ok(self.default.clone()),
             other => Ok(self.logs.directory.open(other)?.admin_state),

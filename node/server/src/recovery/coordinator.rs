@@ -50,7 +50,7 @@ impl RecoveryService {
                 tokio::spawn(self.call(*node, RecoveryCall::Step(Box::new(Request::Unseal(order.attempt)))));
             }
         }
-        let outcome = outcome?;
+        let (outcome, full_disks) = outcome?;
         let mut problems = BTreeMap::new();
         if !order.is_dry_run {
             problems = self.confirm_keyspaces(&outcome, &order.survivors).await;
@@ -72,16 +72,29 @@ impl RecoveryService {
                 .map(|record| record.name()),
             changed: outcome.is_needed,
             lost: lost.map(|member| member.name.clone()).collect(),
+            full_disks: full_disks
+                .iter()
+                .filter_map(|node| Some(cluster.member(*node)?.name.clone()))
+                .collect(),
             risks: outcome.risks.clone(),
             keyspaces: keyspaces.collect(),
         })
     }
 
-    async fn run_attempt(self: &Arc<Self>, order: &RecoveryOrder) -> Result<RecoveryOutcome, ExecutionError> {
+    /// Returns the outcome, and the survivors whose disks are then full.
+    async fn run_attempt(
+        self: &Arc<Self>,
+        order: &RecoveryOrder,
+    ) -> Result<(RecoveryOutcome, Vec<NodeId>), ExecutionError> {
         let (mut coordinator, mut reports, mut has_fenced) = (Coordinator::new(order.clone()), BTreeMap::new(), false);
+        let mut full_disks = Vec::new();
         loop {
-            let requests = match coordinator.advance(&std::mem::take(&mut reports))? {
-                Step::Done(outcome) => return Ok(outcome),
+            let step = coordinator.advance(&std::mem::take(&mut reports))?;
+            if let Some(check) = coordinator.take_space_check() {
+                full_disks = self.check_space(&check).await?;
+            }
+            let requests = match step {
+                Step::Done(outcome) => return Ok((outcome, full_disks)),
                 Step::Send(requests) => requests,
                 Step::Wait(duration) => {
                     sleep(duration).await;

@@ -33,10 +33,32 @@ pub(crate) enum ExecutionError {
     NotStarted(Box<ExecutionError>),
     #[error("the recovery was interrupted: {0}. Repeat the command. If that node stays down, add it to --lost")]
     Interrupted(Box<ExecutionError>),
-    #[error("a node has not confirmed its new identity: {0}. Repeat the command")]
+    #[error(
+        "a node has not confirmed its new identity: {0}. Repeat the command. If that node runs version 0.5, upgrade it"
+    )]
     NotReadmitted(Box<ExecutionError>),
-    #[error("only a node that has survived the recovery can readmit others: use another one (--endpoints)")]
-    NotSurvivor,
+    #[error("a survivor has not passed on a node's new identity: {0}. Run the command at that survivor (--endpoints)")]
+    NotForwarded(Box<ExecutionError>),
+    #[error("{0} must run this version to apply the recovered log: upgrade it")]
+    NeedsUpgrade(String),
+    #[error(
+        "{0} trusts only the survivors of the recovery that has fenced it, and none of them runs in the cluster. Rejoin \
+         one of those first. Otherwise stop {0}, move its data directory away, run `synod member replace {0}`, and \
+         repeat the command"
+    )]
+    NoTrustedSurvivor(String),
+    #[error(
+        "the quorum system that was chosen after the recovery does not fit the earlier voters: {0}. Choose one that \
+         does, with `synod quorum apply`"
+    )]
+    NoPlace(MemberFitError),
+    #[error("nothing was deleted: {0}. Each named node must run this version, and have been readmitted by --rejoin")]
+    NotDeleted(Box<ExecutionError>),
+    #[error(
+        "the fenced data of {0} may have acknowledged writes that the cluster lacks. Export them with `synod recover \
+         --inspect`, and then add --accept-risk lost-writes"
+    )]
+    HasLostWrites(String),
     #[error(
         "split brain: {0} was recovered separately. Choose one side, take snapshots of the other, and replace its disks"
     )]

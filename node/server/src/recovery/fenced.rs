@@ -33,7 +33,7 @@ use transport::Transport;
 use crate::calls::{CallRequest, CallResponse};
 use crate::group::disk::check_access;
 use crate::peer_port::with_transport;
-use crate::recovery_messages::{Readmission, RecoveryCall, RecoveryReply};
+use crate::recovery_messages::{FenceStatus, Readmission, RecoveryCall, RecoveryReply};
 use crate::recovery_state::{load_json, save_json};
 
 const MARKER: &str = Store::FENCE_MARKER;
@@ -135,7 +135,9 @@ fn set_data_aside(data_dir: &Path, kept: &Path, record: &RecoveryRecord) -> io::
         &[&IDENTITY_FILES[..], &[RecoveryRecord::FILE_NAME, listen::TENANTS_FILE]].concat(),
     )?;
     // The record comes last, because it marks the move as complete.
-    save_json(kept, RecoveryRecord::FILE_NAME, record)
+    let mut marked = serde_json::to_value(record)?;
+    marked[RecoveryRecord::FENCED_FIELD] = true.into();
+    save_json(kept, RecoveryRecord::FILE_NAME, &marked)
 }
 
 /// Leaves a directory in which the next start creates a store. After a crash, the node is either that far or still fenced.
@@ -159,8 +161,13 @@ async fn serve_calls(transport: &Transport, me: NodeId, record: &RecoveryRecord)
         let is_survivor = record.survivors.contains(&call.from.identity.node);
         let (response, readmission) = match serde_json::from_slice(&call.request) {
             Ok(CallRequest::Recovery(RecoveryCall::Record)) => (CallResponse::Recovery(RecoveryReply::Fenced), None),
-            Ok(CallRequest::Recovery(RecoveryCall::FencedBy)) => {
-                (CallResponse::Recovery(RecoveryReply::FencedBy(record.id())), None)
+            Ok(CallRequest::Recovery(RecoveryCall::FenceStatus)) => {
+                let status = FenceStatus {
+                    recovery: record.id(),
+                    trusted: record.survivors.clone(),
+                    command_format: storage::machine::FORMAT,
+                };
+                (CallResponse::Recovery(RecoveryReply::FenceStatus(status)), None)
             }
             Ok(CallRequest::Recovery(RecoveryCall::Readmit(readmission)))
                 if is_survivor && readmission.record.cluster_id == record.cluster_id =>

@@ -7,16 +7,22 @@
 //! | `changes` | a replica of each keyspace | makes the ordinary changes after a recovery and in a rejoin |
 //! | `monitor` | every node | learns of recoveries that it has missed |
 //! | `fenced` | a lost node that has returned | sets its data aside, and waits |
-//! | `rejoin` | the node that gets `synod recover --rejoin` | readmits the fenced nodes |
+//! | `rejoin`, `readmission` | the node that gets `synod recover --rejoin` | readmits the fenced nodes, and undoes the changes |
+//! | `space` | every survivor, and a node that rejoins | measures the disk space |
+//! | `fenced_data`, `fenced_reports` | every node | lists and deletes the data that was set aside |
 
 mod changes;
 mod coordinator;
 mod error;
 pub(crate) mod fenced;
+mod fenced_data;
+mod fenced_reports;
 pub(crate) mod monitor;
 mod probe;
+mod readmission;
 mod rejoin;
 mod replicas;
+mod space;
 mod survivor;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -9,8 +9,9 @@ use quorum::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::RecoveryService;
-use crate::recovery_messages::{RecoveryCall, RecoveryReply};
+use super::{ExecutionError, RecoveryService};
+use crate::calls::CallError;
+use crate::recovery_messages::{FenceStatus, RecoveryCall, RecoveryReply};
 
 /// How long a lost node has to respond. Every recovery waits this long.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -20,36 +21,61 @@ const REPEATED_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl RecoveryService {
     /// Returns the responses of the `lost` nodes. A call reaches every generation, while links exist only within one. A
-    /// ping also reaches releases before 0.5. A node that waits to join on an empty disk answers neither.
-    pub(super) async fn probe(self: &Arc<Self>, lost: BTreeSet<NodeId>) -> BTreeMap<NodeId, ProbeResponse> {
+    /// node that refuses it runs too, unless it is starting or waits to join on an empty disk.
+    pub(super) async fn probe(
+        self: &Arc<Self>,
+        lost: BTreeSet<NodeId>,
+    ) -> Result<BTreeMap<NodeId, ProbeResponse>, ExecutionError> {
         let limit = match self.state.record().map(|record| record.phase) {
             Some(RecoveryPhase::Installing) => REPEATED_PROBE_TIMEOUT,
             _ => PROBE_TIMEOUT,
         };
         let calls = JoinSet::from_iter(lost.iter().map(|&node| {
             let call = timeout(limit, self.call(node, RecoveryCall::Record));
-            async move { (node, call.await.ok().and_then(Result::ok)) }
+            async move { (node, call.await.ok()) }
         }));
         let caller = &self.logs.caller;
         let silent = caller.find_unresponsive(lost, PROBE_TIMEOUT).await;
         let mut responses = BTreeMap::new();
         for (node, reply) in calls.join_all().await {
             let response = match reply {
-                Some(RecoveryReply::Fenced) => ProbeResponse::Fenced(self.fetch_fence_id(node).await),
-                Some(RecoveryReply::Record(record)) => ProbeResponse::Running(record.map_or(0, |record| record.id())),
+                Some(Ok(RecoveryReply::Fenced)) => {
+                    ProbeResponse::Fenced(self.fetch_fence_status(node).await?.map(|status| status.recovery))
+                }
+                Some(Ok(RecoveryReply::Record(record))) => {
+                    ProbeResponse::Running(record.map_or(0, |record| record.id()))
+                }
+                Some(Err(error)) if is_refusal(&error) => ProbeResponse::Running(caller.generation()),
                 _ if silent.contains(&node) => continue,
                 _ => ProbeResponse::Running(caller.generation()),
             };
             responses.insert(node, response);
         }
-        responses
+        Ok(responses)
     }
 
-    /// Returns the ID of the recovery that has fenced `node`, unless it runs release 0.5 or has stopped responding.
-    pub(super) async fn fetch_fence_id(self: &Arc<Self>, node: NodeId) -> Option<u64> {
-        match self.call(node, RecoveryCall::FencedBy).await {
-            Ok(RecoveryReply::FencedBy(id)) => Some(id),
-            _ => None,
+    /// Returns the status of a fenced node, or `None` if it runs release 0.5.
+    pub(super) async fn fetch_fence_status(
+        self: &Arc<Self>,
+        node: NodeId,
+    ) -> Result<Option<FenceStatus>, ExecutionError> {
+        match self.call(node, RecoveryCall::FenceStatus).await {
+            Ok(RecoveryReply::FenceStatus(status)) => Ok(Some(status)),
+            Ok(_) => Err(ExecutionError::UnexpectedResponse),
+            Err(ExecutionError::Peer { .. }) => Ok(None),
+            Err(error) => Err(error),
         }
+    }
+}
+
+fn is_refusal(error: &ExecutionError) -> bool {
+    match error {
+        ExecutionError::Peer { .. } | ExecutionError::UnexpectedResponse => true,
+        ExecutionError::Unreachable { cause, .. } => match &**cause {
+            CallError::Connection(cause) => cause.is_refusal(),
+            CallError::Invalid(_) => true,
+            CallError::Credentials(_) | CallError::Timeout => false,
+        },
+        _ => false,
     }
 }

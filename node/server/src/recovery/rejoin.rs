@@ -1,23 +1,22 @@
-//! Executes `synod recover --rejoin`. Each request derives the next step from the state of the cluster, so any member
-//! can continue what another has begun.
+//! Executes `synod recover --rejoin`. Each request derives the next step from the state of the cluster and the recorded
+//! progress, so any member can continue what another has begun.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use admin_api::recovery::{RejoinRequest, RejoinResponse};
-use control::recovery::{RecoveryPhase, RecoveryRecord, Request, awaited_keyspace, readmit};
-use control::system_chooser::MemberFitError;
+use control::recovery::{LogProgress, RecoveryPhase, RecoveryRecord, RejoinProgress, Request, SupersededError};
 use control::view::{ClusterView, LogView};
-use paxos::RiskWaivers;
-use quorum::{Configuration, Member, NodeId};
+use engine::requests::RequestError;
+use paxos::RejectionReason;
+use quorum::{Member, NodeId};
 use storage::machine::Keyspace;
 use tokio::time::timeout;
-use tracing::warn;
 
 use super::coordinator::COMMAND_TIMEOUT;
 use super::{ExecutionError, RecoveryService, select_nodes};
 use crate::cluster_logs::LEADER_TIMEOUT;
-use crate::recovery_messages::{Readmission, RecoveryCall, RecoveryReply};
+use crate::recovery_messages::{RecoveryCall, RecoveryReply};
 
 impl RecoveryService {
     /// Takes the steps that are possible now.
@@ -33,39 +32,36 @@ impl RecoveryService {
         self.logs.default.read_barrier(LEADER_TIMEOUT).await?;
         let cluster = self.cluster()?;
         let named = select_nodes(&cluster, &request.nodes)?;
-        let was_lost = |node: &NodeId| record.lost.iter().any(|lost| lost.node == *node);
-        let mut waiting = self.readmit_fenced(&record, &cluster, &named).await?;
-        let is_excluded = |member: &&Member| record.excludes(member.node, member.incarnation);
-        let (still_lost, returned): (Vec<&Member>, Vec<&Member>) = cluster
-            .members()
-            .iter()
-            .filter(|member| was_lost(&member.node))
-            .partition(is_excluded);
-        if waiting.is_empty() && !still_lost.is_empty() && !named.iter().any(was_lost) {
+        let lost = cluster.members().iter().filter(|member| record.has_lost(member.node));
+        let (still_lost, returned): (Vec<&Member>, Vec<&Member>) =
+            lost.partition(|member| record.excludes(member.node, member.incarnation));
+        let others = Vec::from_iter(
+            still_lost
+                .iter()
+                .filter(|member| !named.contains(&member.node))
+                .map(|member| member.name.clone()),
+        );
+        let mut response = RejoinResponse {
+            waiting: self.readmit_fenced(&record, &cluster, &named).await?,
+            still_lost: others,
+            ..RejoinResponse::default()
+        };
+        if !response.waiting.is_empty() {
+            return Ok(response);
+        }
+        if !still_lost.is_empty() && !named.iter().any(|node| record.has_lost(*node)) {
             return Err(not_lost());
         }
-        let mut deleted = Vec::new();
-        if waiting.is_empty() && !returned.is_empty() {
+        if !returned.is_empty() {
             let view = self.logs.view().await.map_err(|_incomplete| ExecutionError::Starting)?;
-            waiting = self.restore_members(&record, &view, &returned).await;
-            let lacks_disk = |row: &Keyspace, disk: &Member| {
-                row.newest().is_some_and(|newest| {
-                    newest
-                        .member(disk.node)
-                        .is_some_and(|member| row.disk_of(member) != Some(disk.incarnation))
-                })
-            };
-            let rows = view
-                .keyspaces
-                .into_iter()
-                .filter(LogView::is_deleted)
-                .filter_map(|log| log.row);
-            deleted.extend(
-                rows.filter(|row| returned.iter().any(|disk| lacks_disk(row, disk)))
-                    .map(|row| row.name),
-            );
+            let restored = self.restore_members(&view, &returned, still_lost.is_empty()).await;
+            response.waiting = restored.unwrap_or_else(|error| vec![error.to_string()]);
+            response.deleted = deleted_without(&view, &returned);
+            if response.waiting.is_empty() && still_lost.is_empty() {
+                response.kept = view.logs().flat_map(|log| record.describe_kept(log)).collect();
+            }
         }
-        if waiting.is_empty() && still_lost.is_empty() {
+        if response.waiting.is_empty() && still_lost.is_empty() {
             // Members that are down learn of this from their peers.
             let end = RecoveryCall::Step(Box::new(Request::Advance(record.id(), RecoveryPhase::Rejoined)));
             self.call(self.logs.me, end.clone()).await?;
@@ -74,133 +70,145 @@ impl RecoveryService {
             ))
             .await;
         }
-        let still_lost = still_lost.into_iter().filter(|member| !named.contains(&member.node));
-        Ok(RejoinResponse {
-            waiting,
-            deleted,
-            still_lost: still_lost.map(|member| member.name.clone()).collect(),
-        })
-    }
-
-    /// Gives new identities to those of the `named` nodes that are fenced. Returns what the nodes wait for.
-    async fn readmit_fenced(
-        self: &Arc<Self>,
-        record: &RecoveryRecord,
-        cluster: &Configuration,
-        named: &BTreeSet<NodeId>,
-    ) -> Result<Vec<String>, ExecutionError> {
-        let (mut waiting, mut fenced) = (Vec::new(), BTreeSet::new());
-        for (node, reply) in self
-            .call_each(Vec::from_iter(named.iter().map(|node| (*node, RecoveryCall::Record))))
-            .await
-        {
-            let Some(Member { name, incarnation, .. }) = cluster.member(node) else {
-                continue;
-            };
-            match reply {
-                // That call and the command of R20 were added in the same release.
-                Ok(RecoveryReply::Fenced) if record.skips_revisions && self.fetch_fence_id(node).await.is_none() => {
-                    waiting.push(format!(
-                        "{name} must run this version to apply the recovered log: upgrade it"
-                    ));
-                }
-                Ok(RecoveryReply::Fenced) => {
-                    waiting.push(format!("{name} is starting with an empty store"));
-                    fenced.insert(node);
-                }
-                _ if !record.excludes(node, *incarnation) => {}
-                Ok(RecoveryReply::Record(Some(other)))
-                    if other.phase > RecoveryPhase::Installing && other.is_rival_of(record) =>
-                {
-                    return Err(ExecutionError::SplitBrain(name.clone()));
-                }
-                Ok(_) => waiting.push(format!("{name} has not learned of the recovery yet")),
-                Err(error) => waiting.push(format!(
-                    "{error}. Start it, with this version. If its disk is empty: synod member replace {name}"
-                )),
-            }
-        }
-        if fenced.is_empty() {
-            return Ok(waiting);
-        }
-        if !record.survivors.contains(&self.logs.me) {
-            return Err(ExecutionError::NotSurvivor);
-        }
-        // A6: each incarnation is sent once, and only if the change that has created it is this one (R2).
-        let next = readmit(cluster, &fenced).map_err(MemberFitError::from)?;
-        let readmission = RecoveryCall::Readmit(Box::new(Readmission {
-            genesis: self.settings.genesis.proposal().clone(),
-            introduced: next.proposal().clone(),
-            record: record.clone(),
-        }));
-        self.logs
-            .default
-            .reconfigure(next, RiskWaivers::NONE, self.default.request_timeout)
-            .await?;
-        warn!(nodes = ?fenced, "rejoin: assigned new identities to fenced nodes");
-        for reply in self
-            .call_each(Vec::from_iter(fenced.iter().map(|node| (*node, readmission.clone()))))
-            .await
-            .into_values()
-        {
-            reply.map_err(|error| ExecutionError::NotReadmitted(error.into()))?;
-        }
-        Ok(waiting)
+        Ok(response)
     }
 
     /// Restores `default` once the nodes have caught up everywhere, and then the other logs. Returns what they wait for.
     async fn restore_members(
         self: &Arc<Self>,
-        record: &RecoveryRecord,
         view: &ClusterView,
         returned: &[&Member],
-    ) -> Vec<String> {
-        let mut waiting = Vec::from_iter(returned.iter().filter_map(|member| {
-            let keyspace = awaited_keyspace(view, record, member.node)?;
-            Some(format!("{} is catching up in {keyspace}", member.name))
-        }));
-        let returned = BTreeSet::from_iter(returned.iter().map(|member| member.node));
+        is_complete: bool,
+    ) -> Result<Vec<String>, ExecutionError> {
+        let (mut record, mut waiting) = (self.exchange_progress(view).await?, Vec::new());
+        for Member { node, name, .. } in returned {
+            if let Some(keyspace) = record.awaited_keyspace(view, *node) {
+                let call = self.call(*node, RecoveryCall::CatchUpProblem(keyspace.to_owned()));
+                waiting.push(match call.await {
+                    Ok(RecoveryReply::CatchUpProblem(Some(problem))) => {
+                        format!("{name} cannot catch up in {keyspace}: {problem}")
+                    }
+                    Err(error @ ExecutionError::Unreachable { .. }) => error.to_string(),
+                    _ => format!("{name} is catching up in {keyspace}"),
+                });
+            }
+        }
+        let restored = returned.iter().map(|member| member.node).collect();
+        let target = LogProgress { restored, is_complete };
         // S4: a keyspace would undo roles that the cluster does not have.
         for logs in [std::slice::from_ref(&view.default), &view.keyspaces] {
             if waiting.is_empty() {
-                waiting = self.restore_logs(logs, &returned).await;
+                waiting = self.restore_logs(&record, logs, &target).await?;
+                record = self.exchange_progress(view).await?;
             }
         }
-        waiting
+        if waiting.is_empty() && record.phase == RecoveryPhase::Finished {
+            let unsettled = view
+                .logs()
+                .filter(|log| log.voting.is_some() && log.configurations.len() > 1);
+            waiting.extend(unsettled.map(|log| format!("{}: {}", log.name(), ExecutionError::Changing)));
+        }
+        Ok(waiting)
     }
 
-    async fn restore_logs(self: &Arc<Self>, logs: &[LogView], returned: &BTreeSet<NodeId>) -> Vec<String> {
+    /// Has a replica take the next step in each log that has not reached `target`.
+    async fn restore_logs(
+        self: &Arc<Self>,
+        record: &RecoveryRecord,
+        logs: &[LogView],
+        target: &LogProgress,
+    ) -> Result<Vec<String>, ExecutionError> {
         let mut assigned = BTreeMap::<NodeId, Vec<u64>>::new();
         for log in logs {
-            if let Some(node) = log
+            let id = record.id_of(log);
+            let has_work = (target.is_complete && record.awaits_rejoin(id))
+                || target.restored.iter().any(|node| record.awaits_node(id, *node));
+            let replica = log
                 .voting
                 .as_ref()
-                .and_then(|voting| log.leader.or(voting.first().copied()))
-            {
-                assigned
-                    .entry(node)
-                    .or_default()
-                    .push(log.row.as_ref().map_or(self.logs.cluster_id.0, |row| row.id));
+                .and_then(|voting| log.leader.or(voting.first().copied()));
+            if let Some(node) = replica.filter(|_| has_work) {
+                assigned.entry(node).or_default().push(id);
             }
         }
-        let calls = Vec::from_iter(assigned.into_iter().map(|(node, logs)| {
-            (
-                node,
-                RecoveryCall::Restore {
-                    logs,
-                    returned: returned.clone(),
-                },
-            )
+        let calls = Vec::from_iter(assigned.iter().map(|(node, logs)| {
+            let (logs, returned) = (logs.clone(), target.restored.clone());
+            (*node, RecoveryCall::Restore { logs, returned })
         }));
-        let replies = self.call_each(calls).await.into_values();
-        Vec::from_iter(replies.flat_map(|reply| {
+        let (mut waiting, mut progress) = (Vec::new(), RejoinProgress::default());
+        for (node, reply) in self.call_each(calls).await {
             match reply {
-                Ok(RecoveryReply::Pending(pending)) => pending
-                    .iter()
-                    .map(|(name, reason)| format!("{name}: {reason}"))
-                    .collect(),
-                other => vec![other.err().unwrap_or(ExecutionError::UnexpectedResponse).to_string()],
+                // Release 0.5 does not record its progress.
+                Ok(RecoveryReply::Pending(pending)) if pending.is_empty() => {
+                    assigned[&node].iter().for_each(|log| progress.add(*log, target));
+                    progress.cluster_epoch = self.cluster()?.epoch().0;
+                }
+                Ok(RecoveryReply::Pending(pending)) => {
+                    waiting.extend(pending.iter().map(|(name, reason)| format!("{name}: {reason}")));
+                }
+                other => waiting.push(other.err().unwrap_or(ExecutionError::UnexpectedResponse).to_string()),
             }
-        }))
+        }
+        self.add_progress(record.id(), &progress).await?;
+        Ok(waiting)
     }
+
+    /// R21: merges the progress of all members that vote in a log, and gives them the result. Returns the record.
+    async fn exchange_progress(self: &Arc<Self>, view: &ClusterView) -> Result<RecoveryRecord, ExecutionError> {
+        view.default
+            .voting
+            .as_ref()
+            .ok_or(RequestError::Refused(RejectionReason::NoLeader))?;
+        let cluster = self.cluster()?;
+        let mut nodes = BTreeSet::from_iter(view.logs().flat_map(|log| log.voting.iter().flatten().copied()));
+        nodes.retain(|node| cluster.member(*node).is_some());
+        let calls = Vec::from_iter(nodes.into_iter().map(|node| (node, RecoveryCall::Record)));
+        let mut known = BTreeMap::new();
+        for (node, reply) in self.call_each(calls).await {
+            if let RecoveryReply::Record(Some(peer)) = reply? {
+                self.state.lock().await.update(|participant| {
+                    participant.add_progress(peer.id(), &peer.progress);
+                    participant.advance(peer.id(), peer.phase)
+                })??;
+                known.insert(node, peer.progress);
+            }
+        }
+        let record = self.state.record().ok_or(SupersededError)?;
+        known.retain(|_, progress| *progress != record.progress);
+        let call = RecoveryCall::Progress(record.id(), record.progress.clone());
+        let calls = Vec::from_iter(known.into_keys().map(|node| (node, call.clone())));
+        for reply in self.call_each(calls).await.into_values() {
+            match reply {
+                // Release 0.5 rejects the call. A node that cannot store the progress gets it from the others later.
+                Ok(_) | Err(ExecutionError::Peer { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(record)
+    }
+
+    pub(super) async fn add_progress(&self, recovery: u64, progress: &RejoinProgress) -> Result<(), ExecutionError> {
+        Ok(self
+            .state
+            .lock()
+            .await
+            .update(|participant| participant.add_progress(recovery, progress))?)
+    }
+}
+
+/// Returns the deleted keyspaces that lack the new disk of a `returned` node.
+fn deleted_without(view: &ClusterView, returned: &[&Member]) -> Vec<String> {
+    let lacks_disk = |row: &&Keyspace| {
+        let newest = row.newest();
+        returned.iter().any(|disk| {
+            let member = newest.as_ref().and_then(|newest| newest.member(disk.node));
+            member.is_some_and(|member| row.disk_of(member) != Some(disk.incarnation))
+        })
+    };
+    let rows = view
+        .keyspaces
+        .iter()
+        .filter(|log| log.is_deleted())
+        .flat_map(|log| &log.row);
+    rows.filter(lacks_disk).map(|row| row.name.clone()).collect()
 }

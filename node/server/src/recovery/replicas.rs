@@ -164,6 +164,8 @@ impl OpenReplica<'_> {
             .visit_after(covered, |slot, entry| summary.add_entry(slot, entry))?;
         summary.keyspace = self.replica.keyspace.clone();
         summary.revision = progress.revision.0;
+        summary.home = Some(self.reader.keyspaces().home.clone());
+        summary.state_bytes = self.reader.live_size();
         summary.is_leading = self.is_leading;
         // D12: local reads use a lease even if none is configured.
         summary.lease = recorded_lease(&settings.data_dir)?.max(ReadLeaseOptions::default().lease.duration);

@@ -9,10 +9,11 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use control::recovery::{Installation, KeyspaceLabel, NodeReport, ProbeResponse, Request, SlotSource, SupersededError};
 use paxos::{JournalEntry, Record, Slot, Value};
 use quorum::NodeId;
+use tokio::task::block_in_place;
 use tracing::warn;
 
 use super::replicas::LocalReplica;
-use super::{CallResult, ExecutionError, RecoveryService};
+use super::{CallResult, ExecutionError, RecoveryService, fenced_data};
 use crate::calls::CallResponse;
 use crate::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::recovery_state::RecoveryGuard;
@@ -21,7 +22,7 @@ use crate::recovery_state::RecoveryGuard;
 const SEAL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The limits of the values in one response. A single value may be larger.
-const PAGE_BYTES: usize = 4 << 20;
+pub(super) const PAGE_BYTES: usize = 4 << 20;
 const PAGE_SLOTS: u64 = 16_384;
 
 impl RecoveryService {
@@ -46,19 +47,38 @@ impl RecoveryService {
             RecoveryCall::Values { attempt, log, slots } => self.read_values(attempt, log, slots).await,
             RecoveryCall::Confirm(keyspaces) => Ok(RecoveryReply::Pending(self.confirm_all(keyspaces).await)),
             RecoveryCall::Restore { logs, returned } => {
-                let record = record.ok_or(SupersededError)?;
-                Ok(RecoveryReply::Pending(
-                    self.restore_all(&record, &logs, &returned).await,
-                ))
+                // R21: the progress is recorded even if the caller disconnects.
+                let task = tokio::spawn(self.clone().restore_all(logs, returned));
+                Ok(RecoveryReply::Pending(task.await.map_err(ExecutionError::Task)??))
             }
-            RecoveryCall::Readmit(_) | RecoveryCall::FencedBy => Err(ExecutionError::NotLost("that node".to_owned())),
+            RecoveryCall::Readmit(_) | RecoveryCall::FenceStatus => {
+                Err(ExecutionError::NotLost("that node".to_owned()))
+            }
+            RecoveryCall::Sizes(sources) => self.measure(sources).await.map(RecoveryReply::Sizes),
+            RecoveryCall::ForwardReadmission(node, readmission) => {
+                self.call(node, RecoveryCall::Readmit(readmission)).await
+            }
+            RecoveryCall::Progress(id, progress) => {
+                self.add_progress(id, &progress).await.map(|()| RecoveryReply::Done)
+            }
+            RecoveryCall::CatchUpProblem(keyspace) => {
+                Ok(RecoveryReply::CatchUpProblem(self.catch_up_problem(&keyspace)))
+            }
+            RecoveryCall::FencedData => Ok(RecoveryReply::FencedData(block_in_place(|| {
+                fenced_data::list(&self.settings.data_dir)
+            })?)),
+            RecoveryCall::DeleteFenced(directories) => {
+                block_in_place(|| fenced_data::delete(&self.settings.data_dir, &directories))?;
+                warn!(?directories, %caller, "deleted fenced data");
+                Ok(RecoveryReply::Done)
+            }
         }
     }
 
     async fn execute(self: &Arc<Self>, coordinator: NodeId, request: Request) -> CallResult {
         match request {
             Request::Survey(lost) => {
-                let responses = self.probe(lost).await;
+                let responses = self.probe(lost).await?;
                 return self.report(&self.state.lock().await, responses).await;
             }
             Request::Seal(attempt, logs) => {
@@ -129,6 +149,7 @@ impl RecoveryService {
                 })
                 .collect(),
             replicas,
+            space: self.own_space(),
             ..NodeReport::new(self.state.record(), responses)
         })))
     }

@@ -30,7 +30,7 @@ const EXPECTED: &[(&str, &str, &str)] = &[
     (MAINTAINERS, "POST", "/v1/maintenance /v1/absence /v1/drain /v1/drain/intent /v1/move-leader /v1/log-level /v1/comparison"),
     (MAINTAINERS, "DELETE", "/v1/maintenance/{node} /v1/absence/{node}"),
     (ADMINS, "POST", "/v1/reconfigure /v1/keyspaces /v1/rollback /v1/tokens /v1/revocations /v1/migration /v1/copy"),
-    (ADMINS, "POST", "/v1/recovery /v1/recovery/rejoin"),
+    (ADMINS, "POST", "/v1/recovery /v1/recovery/rejoin /v1/recovery/delete-fenced"),
     (ADMINS, "POST", "/v1/migration/page /v1/copy/page /v1/migration/rollback /v1/copy/back"),
     (ADMINS, "GET", "/v1/tokens"),
     (ADMINS, "DELETE", "/v1/tokens/{name}"),

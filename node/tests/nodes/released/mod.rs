@@ -10,6 +10,7 @@
 //! | `b010ee19.tar.xz` | build b010ee19: likewise, with a survival goal, a placement, and the archive of a continuous backup | state 8, commands 6, archive 1 |
 //! | `04ea1173.tar.xz` | build 04ea1173: likewise, with a rollback, tokens and a revoked certificate | state 9, state owner 5, commands 7 |
 //! | `63a90444.tar.xz` | build 63a90444: likewise | up to state 10, commands 8 |
+//! | `63a90444-recovered.tar.xz` | build 63a90444: 2+2 nodes, recovered without n3 (fenced) and n4 | `recovery.json` |
 //! | `empty-0.4.0.snap` | build 04ea1173: a backup of slot 0 | backups 1 |
 //!
 //! The first log contains a change of the quorum system and a change of a role, and its store is compacted at revision 77.
@@ -98,7 +99,7 @@ fn open(release: &str, name: &str) -> (Cluster, PathBuf) {
     open_as(release, Cluster::prepare_as(name, 3, "majority"))
 }
 
-fn open_as(release: &str, mut cluster: Cluster) -> (Cluster, PathBuf) {
+pub(crate) fn open_as(release: &str, mut cluster: Cluster) -> (Cluster, PathBuf) {
     unpack(release, cluster.directory.path());
     let released = cluster.directory.path().join(release);
     // The members' addresses in the log are out of date, so override them.

@@ -32,15 +32,17 @@ pub(crate) struct RecoveryPlan {
 impl RecoveryPlan {
     /// Returns whether a mutant shows only in a recovery on running nodes.
     pub(super) fn is_needed_by(mutant: Mutant) -> bool {
-        matches!(mutant.rule(), "R13" | "R14" | "R15" | "R16" | "R17" | "R18" | "R20")
-            || matches!(
-                mutant,
-                Mutant::Control(
-                    ControlMutant::RecoveryDropsVotes
-                        | ControlMutant::RecoveryMixesHistories
-                        | ControlMutant::RecoveryTrustsExcluded
-                )
+        matches!(
+            mutant.rule(),
+            "R13" | "R14" | "R15" | "R16" | "R17" | "R18" | "R20" | "R21"
+        ) || matches!(
+            mutant,
+            Mutant::Control(
+                ControlMutant::RecoveryDropsVotes
+                    | ControlMutant::RecoveryMixesHistories
+                    | ControlMutant::RecoveryTrustsExcluded
             )
+        )
     }
 }
 

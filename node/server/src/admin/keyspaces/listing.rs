@@ -1,8 +1,8 @@
 //! The list of keyspaces, as this node sees them.
 
 use control::controller::members;
-use control::verdict::{Compliance, Residency};
-use quorum::{Configuration, Member};
+use control::verdict::{Compliance, FencedReports, Residency};
+use quorum::{Configuration, Member, NodeId};
 use settings::keyspace::DEFAULT;
 use status::{KeyspaceStatus, PlacementStatus, SystemChooser};
 use storage::machine::{Keyspace, PlacementBackup};
@@ -85,11 +85,14 @@ impl KeyspaceAdmin {
             id: Some(row.id),
             own_client_ca: here.own_client_ca || is_listed,
             client_ca_missing: open.is_ok_and(|open| open.clients.lacks_client_ca()),
-            placement: placement_status(row, cluster),
+            placement: placement_status(row, cluster, &self.pages.fenced_reports()),
             ..here
         };
         if let (Some(newest), Some(cluster), None) = (&newest, cluster, row.deleted) {
-            let chooser = status.map(|status| status.system_chooser()).unwrap_or_default();
+            let chooser = SystemChooser {
+                excluded_disks: self.pages.requests.status().excluded_disks.clone(),
+                ..status.map(|status| status.system_chooser()).unwrap_or_default()
+            };
             add_pending_changes(&mut shown, row, newest, cluster, &chooser);
         }
         shown
@@ -121,21 +124,26 @@ fn names(members: &[Member]) -> Vec<String> {
 }
 
 /// Returns the status of a keyspace's placement. It omits the replicas of nodes that were removed from the cluster.
-fn placement_status(row: &Keyspace, cluster: Option<&Configuration>) -> Option<PlacementStatus> {
+fn placement_status(
+    row: &Keyspace,
+    cluster: Option<&Configuration>,
+    fenced: &FencedReports,
+) -> Option<PlacementStatus> {
     let placed = row.placement.as_deref()?;
     let residency = match cluster {
-        Some(cluster) => Residency::of(row, cluster.members())?,
+        Some(cluster) => Residency::of(row, cluster.members(), fenced)?,
         // A node that is starting knows neither labels nor names, so it cannot confirm the placement.
         None => Residency {
             is_met: false,
             unerased: row.unerased(),
+            fenced: Vec::new(),
             erased: Compliance::Unknown,
         },
     };
-    let unerased = residency.unerased.iter().map(|node| {
+    let name = |node: &NodeId| {
         let member = cluster.and_then(|cluster| cluster.member(*node));
         member.map_or_else(|| format!("node {node}"), |member| member.name.clone())
-    });
+    };
     Some(PlacementStatus {
         regions: placed.rule.regions.iter().cloned().collect(),
         version: placed.version,
@@ -145,7 +153,8 @@ fn placement_status(row: &Keyspace, cluster: Option<&Configuration>) -> Option<P
             PlacementBackup::None => "none".to_owned(),
             PlacementBackup::Url(url) => url.clone(),
         },
-        unerased: unerased.collect(),
+        unerased: residency.unerased.iter().map(name).collect(),
+        fenced: residency.fenced.iter().map(name).collect(),
     })
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use control::assessment::Risk;
 use quorum::planner::plan_for_home;
-use quorum::{Configuration, Member, Proposal, SystemSpec};
+use quorum::{Configuration, Proposal, SystemSpec};
 use status::{MemberFitError, SystemChooser};
 use storage::machine::{Keyspace, PlacementRule};
 
@@ -26,8 +26,7 @@ impl MovePlanner<'_> {
     }
 
     fn target(&self, rule: &PlacementRule) -> Result<Configuration, MemberFitError> {
-        let derive = |members: &[Member]| self.chooser.system_for(self.present, members);
-        (self.placed(rule)).target_configuration_with(self.present, self.cluster, derive)
+        self.chooser.follow(&self.placed(rule), self.present, self.cluster)
     }
 
     /// Sets the quorum system of `rule`, unless the leader can find one itself. Returns the planned configuration.

@@ -100,6 +100,7 @@ impl ViewBuilder {
                             adopted: adopted.as_deref(),
                             is_sealed: own.sealed,
                             cluster,
+                            excluded_disks: status.excluded_disks.clone(),
                             cluster_voting: nodes_where(&status, has_started),
                             disk: default.disk,
                             may_stop: status.may_stop.is_some(),

@@ -219,6 +219,12 @@ impl Keyspace {
         })
     }
 
+    /// S8: returns whether the catalogue knows that all configurations before `epoch` are retired.
+    #[must_use]
+    pub fn is_settled_at(&self, epoch: Epoch) -> bool {
+        self.placement.as_ref().is_some_and(|placed| placed.settled >= epoch.0)
+    }
+
     /// Returns the nodes that have left the keyspace, and have not reported that their replicas are erased.
     #[must_use]
     pub fn unerased(&self) -> Vec<NodeId> {

@@ -3,7 +3,7 @@
 use super::ExpectedResult::Killed;
 use super::{CatalogueEntry, Chapter};
 use crate::verification::checker::Property::{
-    Claims, RecoveryJump, RecoveryProbe, RecoveryVerdict, RevisionValue, Stale,
+    Claims, RecoveryJump, RecoveryProbe, RecoveryVerdict, RejoinOnce, RevisionValue, Stale,
 };
 
 pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
@@ -149,6 +149,13 @@ pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
             change: "A recovery applies uncertain votes before the revision jumps.",
             outcome: "The lost nodes have acknowledged another write under the same revision, so a compare-and-swap overwrites a value that its client has never seen.",
             expected: Killed(RevisionValue),
+        },
+        CatalogueEntry {
+            name: "rejoin-repeats",
+            title: "A rejoin that never ends",
+            change: "A repeated rejoin restores the earlier quorum system again.",
+            outcome: "An administrator has replaced that system, because it can lose acknowledged writes.",
+            expected: Killed(RejoinOnce),
         },
     ],
 };

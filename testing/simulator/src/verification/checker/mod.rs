@@ -139,6 +139,8 @@ counted! {
         RecoveryJump = "R17 lost revisions are not reused",
         /// R18: no recovery begins while a lost node responds.
         RecoveryProbe = "R18 responding nodes are not fenced",
+        /// R21: a repeated rejoin keeps what an administrator has changed.
+        RejoinOnce = "R21 a rejoin keeps later decisions",
         /// R20: a revision names the same changes before and after a recovery.
         RevisionValue = "R20 one value for each revision",
     }

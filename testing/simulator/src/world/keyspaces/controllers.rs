@@ -142,6 +142,7 @@ impl MultiLogCluster {
                 adopted: own.placement.as_deref(),
                 is_sealed: own.keyspaces.sealed,
                 cluster,
+                excluded_disks: [].into(),
                 cluster_voting: self.logs[DEFAULT_LOG].reported_voters(host),
                 disk: self.logs[DEFAULT_LOG].id(host),
                 may_stop: published.may_stop,

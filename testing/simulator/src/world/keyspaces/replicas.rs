@@ -40,6 +40,7 @@ impl MultiLogCluster {
             keyspaces: &default.keyspaces,
             is_trusted: default.status.trusted,
             is_disk_full: default.is_disk_full,
+            recovery: None,
             replicas: self
                 .keyspace_logs()
                 .filter_map(|log| self.local_replica(log, host))

@@ -142,9 +142,13 @@ impl Cluster {
     /// Executes the rest of a run after its first faults.
     pub(super) fn run_outage(&mut self) -> CheckResult {
         let faults = self.outage.faults;
-        if self.recover_and_rejoin()? && faults.has_second_outage {
+        let mut has_rejoined = self.recover_and_rejoin()?;
+        if has_rejoined && faults.has_second_outage {
             self.resume_faults(faults)?;
-            self.recover_and_rejoin()?;
+            has_rejoined = self.recover_and_rejoin()?;
+        }
+        if has_rejoined {
+            self.repeat_rejoin()?;
         }
         if self.outage.is_hopeless {
             self.tally.coverage.hit(CoveragePoint::NoCopySurvived);

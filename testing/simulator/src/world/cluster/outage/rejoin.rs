@@ -1,8 +1,13 @@
 //! The lost members return on empty disks, and get their roles and the quorum system back.
 
-use control::recovery::{Participant, PeerRecordEffect, RecoveryPhase, RecoveryRecord, readmit, restore};
+use std::collections::BTreeSet;
+
+use control::recovery::{
+    Participant, PeerRecordEffect, RecoveryPhase, RecoveryRecord, RejoinStep, RejoinView, readmit,
+};
 use control::system_chooser::SystemChooser;
-use quorum::{Configuration, NodeSet};
+use quorum::{Configuration, NodeId, NodeSet, Proposal, SystemSpec};
+use storage::machine::Keyspaces;
 
 use super::commands::{WAIVERS, node_ids};
 use super::{LOG, hosts};
@@ -47,10 +52,13 @@ impl Cluster {
         self.oracle.readmit_lost();
         hosts(returning).try_for_each(|host| self.replace_fenced_disk(host, &record))?;
         self.run_stage("the lost nodes have caught up", Cluster::is_settled)?;
-        self.change_to(|present| restore(present, &record.logs[&LOG], &nodes, &SystemChooser::default()).ok()?)?;
+        let mut progress = record.progress.clone();
+        progress.add(LOG, &next_step(&record, self.oracle.ledger().newest(), &nodes).progress);
+        self.change_to(|present| next_step(&record, present, &nodes).next)?;
         self.tally.coverage.hit(CoveragePoint::LostNodesRejoined);
         for host in NodeIndex::all(self.nodes.len()) {
             if self.live_set.contains(host.0) {
+                self.outage.participants[host.index()].add_progress(record.id(), &progress);
                 let ended = self.outage.participants[host.index()].advance(record.id(), RecoveryPhase::Rejoined);
                 ensure!(
                     ended.is_ok(),
@@ -65,6 +73,30 @@ impl Cluster {
         self.outage.possible_loss_after = None;
         self.run_probes("every node has served a write and a read after the rejoin")?;
         Ok(true)
+    }
+
+    /// R21: an administrator changes to majorities after the rejoin, and repeats the command.
+    pub(super) fn repeat_rejoin(&mut self) -> CheckResult {
+        self.change_to(|present| {
+            let proposal = Proposal {
+                system: SystemSpec::Majority,
+                ..present.proposal().clone()
+            };
+            present.followed_by(proposal).ok().filter(|next| !next.is_same(present))
+        })?;
+        let (present, returned) = (self.oracle.ledger().newest(), node_ids(self.live_set));
+        for record in hosts(self.live_set).filter_map(|host| self.outage.participants[host.index()].record()) {
+            let next = next_step(record, present, &returned)
+                .next
+                .map(|next| next.spec().to_string());
+            ensure!(
+                next.is_none(),
+                RejoinOnce,
+                "a repeated rejoin replaces {} with {next:?}",
+                present.spec()
+            );
+        }
+        Ok(())
     }
 
     fn replace_fenced_disk(&mut self, host: NodeIndex, record: &RecoveryRecord) -> CheckResult {
@@ -116,4 +148,17 @@ impl Cluster {
         self.oracle
             .filter(self.liveness_violation("a change of the rejoin is chosen"))
     }
+}
+
+/// There is no step if a quorum system that was chosen after the recovery has no place for the nodes.
+fn next_step(record: &RecoveryRecord, present: &Configuration, returned: &BTreeSet<NodeId>) -> RejoinStep {
+    let view = RejoinView {
+        log: LOG,
+        present,
+        cluster: present,
+        keyspaces: &Keyspaces::default(),
+        chooser: &SystemChooser::default(),
+        returned,
+    };
+    record.plan_rejoin(&view).unwrap_or_default()
 }

@@ -1,0 +1,130 @@
+//! What a rejoin undoes, and what it keeps (R21).
+
+use storage::machine::Keyspaces;
+
+use super::*;
+use crate::system_chooser::SystemChooser;
+
+const ALL: [u64; 4] = [1, 2, 3, 4];
+
+pub(super) fn with_roles(present: &Configuration, numbers: &[u64], role: Role) -> Configuration {
+    let mut proposal = present.proposal().clone();
+    let members = proposal
+        .members
+        .iter_mut()
+        .filter(|member| numbers.contains(&member.node.0));
+    members.for_each(|member| member.role = role);
+    Configuration::new(proposal).unwrap()
+}
+
+/// `default` after the loss of nodes 3 and 4.
+struct Recovered {
+    record: RecoveryRecord,
+    present: Configuration,
+    keyspaces: Keyspaces,
+}
+
+impl Recovered {
+    fn new(before: &Configuration, earlier: Option<&RecoveryRecord>) -> Recovered {
+        let mut survivors = Survivors::new("majority").with_log(1, "majority", &ALL);
+        survivors.order.attempt = earlier.map_or(1, |earlier| earlier.id() + 1);
+        for node in [1, 2] {
+            survivors.replica(node, DEFAULT).configurations = Configurations::new(before.clone());
+            survivors.report(node).record = earlier.cloned();
+        }
+        let mut outcome = survivors.recover().unwrap();
+        Recovered {
+            record: RecoveryRecord {
+                phase: Finished,
+                ..outcome.record.unwrap()
+            },
+            present: outcome.keyspaces.remove(0).configuration.unwrap(),
+            keyspaces: Keyspaces::default(),
+        }
+    }
+
+    fn again(&self) -> Recovered {
+        Recovered::new(&self.present, Some(&self.record))
+    }
+
+    /// Returns whether the configuration has changed.
+    fn rejoin(&mut self, returned: &[u64]) -> bool {
+        let view = RejoinView {
+            log: DEFAULT,
+            present: &self.present,
+            cluster: &self.present,
+            keyspaces: &self.keyspaces,
+            chooser: &SystemChooser::default(),
+            returned: &nodes(returned),
+        };
+        let step = self.record.plan_rejoin(&view).unwrap();
+        self.record.progress.add(DEFAULT, &step.progress);
+        step.next.map(|next| self.present = next).is_some()
+    }
+}
+
+#[test]
+fn the_quorum_system_is_restored_once_all_voters_are_back_and_only_once() {
+    let (before, majority) = (configuration(SMALL_PHASE_2, &ALL), configuration("majority", &ALL));
+    let mut log = Recovered::new(&before, None);
+    assert!(log.rejoin(&[3]) && log.present.is_same(&with_roles(&majority, &[4], Role::Learner)));
+    assert!(log.rejoin(&[3, 4]) && log.present.is_same(&before));
+    log.present = majority.clone();
+    assert!(!log.rejoin(&[3, 4]));
+    let mut second = log.again();
+    assert!(second.rejoin(&[3, 4]) && second.present.is_same(&majority));
+}
+
+#[test]
+fn all_roles_return_also_after_a_second_recovery_and_from_a_record_of_release_0_5() {
+    let standby = with_roles(&configuration("majority", &ALL), &[1, 2], Role::Learner);
+    let acceptors = with_roles(&configuration(SMALL_PHASE_2, &ALL), &[1, 2, 3], Role::Acceptor);
+    for before in [standby, acceptors] {
+        let [first, mut released] = [(); 2].map(|()| Recovered::new(&before, None));
+        released.record.logs.get_mut(&DEFAULT).unwrap().changes = None;
+        for mut log in [first.again(), released.again(), first, released] {
+            assert!(log.rejoin(&[4]) && log.present.members()[0].role.leads());
+            assert!(log.rejoin(&[3, 4]) && log.present.is_same(&before), "{:?}", log.present);
+        }
+    }
+}
+
+#[test]
+fn later_decisions_stay() {
+    let recovered = || Recovered::new(&configuration("counts 4/1", &ALL), None);
+    let mut log = recovered();
+    log.present = configuration("counts 2/3", &ALL);
+    assert!(!log.rejoin(&[3, 4]));
+
+    let mut log = recovered();
+    log.keyspaces.home = "elsewhere".to_owned();
+    assert!(log.rejoin(&[3, 4]) && log.present.is_same(&configuration("majority", &ALL)));
+
+    let mut log = recovered();
+    assert!(log.rejoin(&[3]));
+    log.present = with_roles(&log.present, &[3], Role::Learner);
+    for mut log in [log.again(), log] {
+        assert!(log.rejoin(&[3, 4]));
+        assert!(
+            log.present
+                .is_same(&with_roles(&configuration("majority", &ALL), &[3], Role::Learner))
+        );
+    }
+}
+
+#[test]
+fn a_lost_node_that_an_administrator_has_demoted_stays_a_learner() {
+    let mut log = Recovered::new(&configuration("majority", &[1, 2, 3]), None);
+    log.present = with_roles(&log.present, &[3], Role::Learner);
+    assert!(!log.rejoin(&[3]));
+}
+
+#[test]
+fn only_a_log_that_is_known_to_be_left_over_is_restored_after_the_end() {
+    let mut log = Recovered::new(&configuration(SMALL_PHASE_2, &ALL), None);
+    log.rejoin(&[3, 4]);
+    log.record.phase = RecoveryPhase::Rejoined;
+    assert_eq!([DEFAULT, 1].map(|id| log.record.awaits_rejoin(id)), [false, true]);
+    log.record.progress = RejoinProgress::default();
+    assert_eq!([DEFAULT, 1].map(|id| log.record.awaits_rejoin(id)), [false, false]);
+}

@@ -1,0 +1,40 @@
+//! `synod recover --delete-fenced`: sends the request, and lists the data.
+
+use admin_api::recovery::DeleteFencedRequest;
+use anyhow::Result;
+use base::space::ByteSize;
+use client::admin::{AdminClient, calls};
+use control::verdict::FencedMember;
+use settings::keyspace::DEFAULT;
+
+use crate::output::print_result;
+
+pub(super) fn run(mut client: AdminClient, request: &DeleteFencedRequest) -> Result<()> {
+    let (response, nodes) = (client.send(&calls::delete_fenced(request))?, request.nodes.join(","));
+    let mut lines = Vec::from_iter(response.members.iter().map(describe));
+    let command = format!("synod recover --delete-fenced {nodes} --yes");
+    lines.push(if lines.is_empty() {
+        format!("There is no fenced data on {nodes}.")
+    } else if !request.dry_run {
+        "This data is deleted.".to_owned()
+    } else if response.members.iter().any(|member| member.data.may_have_lost_writes) {
+        format!(
+            "Nothing was deleted. This data may have acknowledged writes that the cluster lacks. Export them with \
+             `synod recover --inspect`, and then:\n  {command} --accept-risk lost-writes"
+        )
+    } else {
+        format!("Nothing was deleted. The recovery has lost no acknowledged write. To delete this data:\n  {command}")
+    });
+    print_result(lines.join("\n"), &response);
+    Ok(())
+}
+
+fn describe(FencedMember { name, data }: &FencedMember) -> String {
+    let directories = Vec::from_iter(data.directories.iter().map(|name| format!("fenced/{name}"))).join(", ");
+    let named = [DEFAULT].into_iter().chain(data.keyspaces.iter().map(String::as_str));
+    let keyspaces = Vec::from_iter(named.chain(data.has_unknown_keyspaces.then_some("and others"))).join(", ");
+    format!(
+        "{name}: {} in {directories} (keyspaces: {keyspaces})",
+        ByteSize(data.bytes)
+    )
+}
