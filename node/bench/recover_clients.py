@@ -96,7 +96,7 @@ class KeyspaceClient:
 
 
 class Session:
-    """A watch and a lease on a surviving node, from before the loss."""
+    """A watch and a lease on a surviving node, from before the loss until after the rejoin."""
 
     def __init__(self, client: KeyspaceClient, node: int) -> None:
         self.client, self.node = client, node
@@ -107,7 +107,7 @@ class Session:
     def watch(self) -> None:
         client = self.client
         self.connection = client.connect(self.node, 60)
-        request = {"create_request": {**WRITTEN, "start_revision": self.revision}}
+        request = {"create_request": {**WRITTEN, "start_revision": self.revision + 1}}
         self.connection.request("POST", "/v3/watch", json.dumps(request).encode(), client.headers)
         self.stream = self.connection.getresponse()
         require(self.next_response().get("created"), f"cannot watch {client.name}")
@@ -131,11 +131,14 @@ class Session:
         while len(seen) < len(expected) and not response.get("canceled"):
             response = self.next_response()
             seen += [int(event["kv"]["mod_revision"]) for event in response.get("events", [])]
-        self.connection.close()
         if may_have_lost:
             require(response.get("compact_revision"), f"the watch of {name} was not told to list again: {response}")
+            self.connection.close()
+            self.revision = client.revision(self.node)
+            self.watch()
         else:
             require(seen[: len(expected)] == expected, f"the watch of {name} has seen {seen} instead of {expected}: {response}")
+            self.revision = max(seen, default=self.revision)
         lease = client.retry(self.node, "lease/timetolive", {"ID": self.lease, "keys": True})
         renewed = client.retry(self.node, "lease/keepalive", {"ID": self.lease})
         require(lease.get("keys") == [encoded("leased")] and renewed["result"].get("TTL"), f"the lease in {name} is lost: {lease}, {renewed}")

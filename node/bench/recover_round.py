@@ -55,6 +55,9 @@ class Round:
         self.clients["deleted"] = deleted
         rejoin_seconds = time.monotonic() - began
         self.check_rejoined(quorums)
+        for session in sessions.values():
+            session.check(may_have_lost=False)
+            session.connection.close()
         print(f"writes resumed after {seconds:.1f} s, {exported} are only in the export, the rejoin took {rejoin_seconds:.0f} s", flush=True)
         return seconds
 
