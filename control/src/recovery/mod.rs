@@ -15,9 +15,10 @@
 //! | `participant`, `record` | a survivor's state, and the fence (R13, R14) |
 //! | `members` | the configurations without the lost nodes, and with their new disks |
 //! | `space` | whether the survivors have the disk space to finish |
-//! | `rejoin`, `progress` | the changes that undo a recovery (R21) |
+//! | `changes`, `rejoin`, `progress` | what a recovery has changed, and how a rejoin undoes that (R21) |
 //! | `error`, `encoded` | errors, and the serialization of the core's types |
 
+mod changes;
 mod coordinator;
 mod encoded;
 mod error;
@@ -38,6 +39,7 @@ mod survey;
 #[cfg(test)]
 mod tests;
 
+pub use changes::LogChanges;
 pub use coordinator::{Coordinator, RecoveryOrder, RecoveryOutcome, Request, Step};
 pub use error::{RecoveryError, SupersededError};
 pub use evidence::{DiskDefect, DiskRecord, Lineage, MixedLineageError, Survivor};
@@ -47,9 +49,7 @@ pub use members::{demote_lost, readmit};
 pub use merge::{LogMerge, LossVerdict};
 pub use participant::{Participant, PeerRecordEffect};
 pub use progress::{LogProgress, RejoinProgress};
-pub use record::{
-    KeyspaceLabel, KeyspaceVerdict, LogChanges, LogRecord, LostNode, RecoveryPhase, RecoveryRecord, RecoveryRisk,
-};
+pub use record::{KeyspaceLabel, KeyspaceVerdict, LogRecord, LostNode, RecoveryPhase, RecoveryRecord, RecoveryRisk};
 pub use rejoin::{RejoinStep, RejoinView};
 pub use report::{NodeReport, ProbeResponse, ReplicaSummary};
 pub use slot::{ContradictionError, SlotOutcome};

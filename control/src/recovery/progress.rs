@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 pub struct RejoinProgress {
     /// The progress of each log, by ID.
     pub logs: BTreeMap<u64, LogProgress>,
+    /// The lost nodes that were removed from the cluster. New members may have their numbers.
+    pub removed: BTreeSet<NodeId>,
     /// An epoch of `default` that has the restored roles. With an older one, a keyspace would take a returned node for
     /// one that an administrator has demoted.
     pub cluster_epoch: u64,
@@ -35,6 +37,7 @@ impl RejoinProgress {
     /// Adds what another node knows about the same recovery.
     pub fn merge(&mut self, other: &RejoinProgress) {
         other.logs.iter().for_each(|(log, progress)| self.add(*log, progress));
+        self.removed.extend(&other.removed);
         self.cluster_epoch = self.cluster_epoch.max(other.cluster_epoch);
     }
 

@@ -6,6 +6,7 @@ use std::fmt;
 use quorum::{Incarnation, Member, NodeId, Role};
 use serde::{Deserialize, Serialize};
 
+use super::changes::LogChanges;
 use super::progress::RejoinProgress;
 
 /// The last recovery that a node knows.
@@ -89,17 +90,6 @@ pub struct LogRecord {
     /// S8: the epoch of the last configuration that any recovery has appended to the log, or 0.
     #[serde(default)]
     pub epoch: u64,
-}
-
-/// What recoveries have changed in the configuration of one log.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogChanges {
-    /// The roles that they have assigned. That includes the roles in `default`, which a keyspace follows.
-    pub roles: BTreeMap<NodeId, Role>,
-    /// Whether they have replaced the quorum system with majorities.
-    pub replaces_system: bool,
-    /// The home region for which the earlier system was chosen, if it is known.
-    pub home: Option<String>,
 }
 
 /// What the loss of nodes means for a keyspace.
@@ -229,10 +219,10 @@ impl RecoveryRecord {
         members.filter(|member| self.has_lost(member.node)).collect()
     }
 
-    /// Returns whether the recovery has excluded a disk of this node.
+    /// Returns whether the recovery has excluded a disk of this node, which has been a member ever since.
     #[must_use]
     pub fn has_lost(&self, node: NodeId) -> bool {
-        self.lost.iter().any(|lost| lost.node == node)
+        self.lost.iter().any(|lost| lost.node == node) && !self.progress.removed.contains(&node)
     }
 
     /// Returns the last excluded incarnation of each lost node, until the rejoin is complete.

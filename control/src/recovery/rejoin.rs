@@ -6,13 +6,14 @@
 //! | promoted a survivor | with the last lost node | an earlier voter is gone, or a keyspace needs that survivor |
 //! | replaced the quorum system | with the last lost node | the log has a goal, or another system, home or voter |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use quorum::{Configuration, Member, NodeId, Proposal, Role, SystemSpec};
-use storage::machine::Keyspaces;
+use quorum::{Configuration, Member, NodeId, Role};
 
+use super::changes::voters;
+use super::members::majority_of;
 use super::progress::LogProgress;
-use super::record::{KeyspaceVerdict, LogChanges, LogRecord, RecoveryPhase, RecoveryRecord};
+use super::record::{KeyspaceVerdict, RecoveryPhase, RecoveryRecord};
 use crate::mutant::{ControlMutant, mutated};
 use crate::system_chooser::{MemberFitError, SystemChooser};
 use crate::view::{ClusterView, LogView};
@@ -26,8 +27,10 @@ pub struct RejoinView<'a> {
     pub present: &'a Configuration,
     /// The configuration of `default`, at [`cluster_epoch`](super::RejoinProgress::cluster_epoch) or later.
     pub cluster: &'a Configuration,
-    /// The log's home region, and for `default` the catalogue.
-    pub keyspaces: &'a Keyspaces,
+    /// The home region in its state.
+    pub home: &'a str,
+    /// For `default`: the other keyspaces, which follow its members.
+    pub keyspaces: &'a [LogView],
     /// Chooses the quorum system until the earlier one returns.
     pub chooser: &'a SystemChooser,
     /// The lost nodes that have caught up on new disks.
@@ -59,7 +62,10 @@ impl RecoveryRecord {
             is_default || in_cluster.is_some_and(|member| member.role.votes() == role.votes())
         };
         let (mut members, mut is_complete) = (present.members().to_vec(), true);
-        for (member, earlier) in before.assigned(&changes, Role::Learner, &mut members) {
+        for member in &mut members {
+            let Some(&earlier) = changes.demoted.get(&member.node) else {
+                continue;
+            };
             if self.has_lost(member.node) && !view.returned.contains(&member.node) {
                 is_complete &= view.cluster.member(member.node).is_none();
             } else if is_allowed(member.node, earlier) && !(is_default && member.role.votes()) {
@@ -67,20 +73,22 @@ impl RecoveryRecord {
                 member.role = earlier;
             }
         }
-        if is_complete && before.voters().is_subset(&voters(&members)) {
+        if is_complete && self.keeps_voters(before) && before.voters().is_subset(&voters(&members)) {
             let mut demoted = members.clone();
-            for (member, earlier) in before.assigned(&changes, Role::Voter, &mut demoted) {
-                if member.role == Role::Voter && is_allowed(member.node, earlier) {
-                    member.role = earlier;
-                }
+            for member in demoted.iter_mut().filter(|member| member.role == Role::Voter) {
+                let earlier = changes
+                    .promoted
+                    .get(&member.node)
+                    .filter(|role| is_allowed(member.node, **role));
+                member.role = *earlier.unwrap_or(&member.role);
             }
-            if keeps_leaders(view.keyspaces, &members, &demoted) {
+            if demoted != members && !self.needs_promoted(view, &members, &demoted) {
                 members = demoted;
             }
         }
-        let earlier = before
-            .with_earlier_system(present, &members)
-            .filter(|earlier| is_complete && changes.explain(present, earlier, &view.keyspaces.home, view.chooser));
+        let earlier = self
+            .with_earlier_system(before, present, &members, view.home, view.chooser)
+            .filter(|_| is_complete);
         let next = earlier.map_or_else(|| view.chooser.with_members(present, members), Ok)?;
         let restored = view.returned.clone();
         Ok(RejoinStep {
@@ -146,132 +154,30 @@ impl RecoveryRecord {
         lines
     }
 
-    /// Returns the changes of a log that are not undone yet.
-    fn pending_changes(&self, log: u64) -> Option<(&LogRecord, LogChanges)> {
-        let before = self.logs.get(&log).filter(|_| self.awaits_rejoin(log))?;
-        let mut changes = before.changes.clone().unwrap_or_else(|| self.infer_changes(before));
-        (changes.roles).retain(|node, role| role.votes() || !self.progress.has_restored(log, *node));
-        Some((before, changes))
-    }
-
-    /// Returns the changes of a recovery by release 0.5, which has recorded only the state before them.
-    fn infer_changes(&self, before: &LogRecord) -> LogChanges {
-        let mut survivors = before.roles.iter().filter(|(node, _)| !self.has_lost(*node));
-        let had_leader = survivors.any(|(_, role)| role.leads());
-        let roles = before
-            .roles
-            .iter()
-            .filter_map(|(node, role)| match self.has_lost(*node) {
-                true => role.votes().then_some((*node, Role::Learner)),
-                false => (!had_leader).then_some((*node, Role::Voter)),
-            });
-        LogChanges {
-            roles: roles.collect(),
-            replaces_system: true,
-            home: None,
-        }
-    }
-
-    /// Adds the changes of this recovery that are still in effect to `next`, which the following one has recorded for the
-    /// configuration `present`.
-    pub(super) fn carry_over(&self, log: u64, present: &Configuration, next: &mut LogRecord) {
-        let Some((before, pending)) = self.pending_changes(log) else {
-            return;
+    /// Returns whether a log has got a placement, goal, quorum system or home that works with the `promoted` members,
+    /// but not with the `demoted` ones.
+    fn needs_promoted(&self, view: &RejoinView, promoted: &[Member], demoted: &[Member]) -> bool {
+        let clusters = [promoted, demoted].map(|members| majority_of(view.present, members.to_vec()));
+        let [Ok(promoted), Ok(demoted)] = &clusters else {
+            return true;
         };
-        let (changes, mut members) = (next.changes.get_or_insert_default(), present.members().to_vec());
-        for assigned in [Role::Learner, Role::Voter] {
-            for (member, earlier) in before.assigned(&pending, assigned, &mut members) {
-                if member.role == assigned || (log != self.cluster_id && assigned == Role::Learner) {
-                    member.role = earlier;
-                    changes.roles.entry(member.node).or_insert(assigned);
-                }
-            }
-        }
-        next.roles = members.iter().map(|member| (member.node, member.role)).collect();
-        let chooser = SystemChooser {
-            home: changes.home.clone().or(pending.home.clone()).unwrap_or_default(),
-            ..SystemChooser::default()
+        let gets_worse = |log: u64, home: &str, follow: &dyn Fn(&Configuration) -> Option<Configuration>| {
+            let recorded = self
+                .logs
+                .get(&log)
+                .and_then(|before| before.changes.as_ref()?.home.as_deref());
+            let leads_at_new_home = |next: Configuration| {
+                let mut leaders = next.members().iter().filter(|member| member.role.leads());
+                recorded != Some(home) && leaders.any(|member| member.region == home)
+            };
+            follow(demoted).map(leads_at_new_home) < follow(promoted).map(leads_at_new_home)
         };
-        let earlier = before.with_earlier_system(present, &members);
-        if earlier.is_some_and(|earlier| pending.explain(present, &earlier, &chooser.home, &chooser)) {
-            next.system.clone_from(&before.system);
-            changes.replaces_system |= pending.replaces_system;
-        }
+        let own = |next: &Configuration| view.chooser.with_members(view.present, next.members().to_vec()).ok();
+        gets_worse(view.log, view.home, &own)
+            || view.keyspaces.iter().any(|log| {
+                let chooser = SystemChooser::of(log, &view.chooser.round_trips);
+                let follow = |next: &Configuration| chooser.follow(log.row.as_ref()?, log.newest()?, next).ok();
+                gets_worse(self.id_of(log), &log.home, &follow)
+            })
     }
-}
-
-impl LogRecord {
-    fn role(&self, node: NodeId) -> Option<Role> {
-        self.roles
-            .iter()
-            .find_map(|(known, role)| (*known == node).then_some(*role))
-    }
-
-    fn voters(&self) -> BTreeSet<NodeId> {
-        let voters = self.roles.iter().filter(|(_, role)| role.votes());
-        voters.map(|(node, _)| *node).collect()
-    }
-
-    /// Returns the members to which the recovery has assigned `role`, each with its earlier role.
-    fn assigned<'m>(
-        &self,
-        changes: &LogChanges,
-        role: Role,
-        members: &'m mut [Member],
-    ) -> impl Iterator<Item = (&'m mut Member, Role)> {
-        let assigned = (members.iter_mut()).filter(move |member| changes.roles.get(&member.node) == Some(&role));
-        assigned.filter_map(|member| self.role(member.node).map(|earlier| (member, earlier)))
-    }
-
-    /// Returns the successor of `present` with the earlier system. Its risks were accepted only for the earlier voters.
-    fn with_earlier_system(&self, present: &Configuration, members: &[Member]) -> Option<Configuration> {
-        let proposal = Proposal {
-            system: self.system.parse().ok().filter(|_| voters(members) == self.voters())?,
-            members: members.to_vec(),
-            ..present.proposal().clone()
-        };
-        present.followed_by(proposal).ok()
-    }
-}
-
-impl LogChanges {
-    /// Returns the roles that differ in `after`.
-    pub(super) fn roles_between(before: &Configuration, after: &Configuration) -> BTreeMap<NodeId, Role> {
-        let differs = |member: &&Member| {
-            before
-                .member(member.node)
-                .is_some_and(|known| known.role != member.role)
-        };
-        (after.members().iter().filter(differs))
-            .map(|member| (member.node, member.role))
-            .collect()
-    }
-
-    /// Returns whether these changes, and no administrator, have led from the system of `earlier` to that of `present`.
-    fn explain(&self, present: &Configuration, earlier: &Configuration, home: &str, chooser: &SystemChooser) -> bool {
-        if chooser.goal.is_some() || self.home.as_ref().is_some_and(|recorded| recorded != home) {
-            false
-        } else if self.replaces_system && *present.spec() == SystemSpec::Majority {
-            true
-        } else {
-            // A keyspace that was not interrupted derives other weights when it follows the cluster's members.
-            (!self.replaces_system || self.home.is_none())
-                && !self.roles.is_empty()
-                && chooser.is_derived_from(present, earlier)
-        }
-    }
-}
-
-fn voters(members: &[Member]) -> BTreeSet<NodeId> {
-    let voters = members.iter().filter(|member| member.role.votes());
-    voters.map(|member| member.node).collect()
-}
-
-/// Returns whether the log has a possible leader among `after`, and each keyspace that has a voter among `before` keeps one.
-fn keeps_leaders(keyspaces: &Keyspaces, before: &[Member], after: &[Member]) -> bool {
-    after.iter().any(|member| member.role.leads())
-        && keyspaces.catalogue.values().all(|row| {
-            let votes = |member: &Member| member.role.votes() && row.allows(&member.region);
-            after.iter().any(votes) || !before.iter().any(votes)
-        })
 }

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorum::{Configuration, NodeId, Phase};
+use quorum::{Configuration, NodeId, Phase, Role};
 use storage::machine::RecoveryCommand;
 
+use super::changes::LogChanges;
 use super::error::RecoveryError;
 use super::evidence::{DiskRecord, Lineage};
 use super::installation::Installation;
@@ -12,7 +13,7 @@ use super::members::demote_lost;
 use super::participant::Participant;
 use super::plan::{Continuation, LogReplicas};
 use super::progress::RejoinProgress;
-use super::record::{KeyspaceLabel, KeyspaceVerdict, LogChanges, LogRecord, LostNode, RecoveryPhase, RecoveryRecord};
+use super::record::{KeyspaceLabel, KeyspaceVerdict, LogRecord, LostNode, RecoveryPhase, RecoveryRecord};
 use super::report::{NodeReport, ReplicaSummary};
 use crate::mutant::{ControlMutant, mutated};
 
@@ -241,7 +242,10 @@ impl<'r> Survey<'r> {
                 name: member.name.clone(),
             });
         // A node whose rejoin is under way is a survivor, but has yet to get its role back.
-        let rejoining = self.open_record().into_iter().flat_map(|record| &record.lost);
+        let rejoining = self
+            .open_record()
+            .into_iter()
+            .flat_map(|record| record.lost.iter().filter(|lost| record.has_lost(lost.node)));
         let rejoining = rejoining.filter(|lost| self.reports.contains_key(&lost.node)).cloned();
         let is_lossy = |outcome: &KeyspaceOutcome| outcome.verdict.possible_loss_after().is_some();
         let lossy = self.latest.iter().flat_map(|latest| latest.lossy.iter().copied());
@@ -275,19 +279,17 @@ impl<'r> Survey<'r> {
         for record in self.reports.values().flat_map(|report| &report.record) {
             earlier.add_progress(record.id(), &record.progress);
         }
-        let cluster_roles = outcomes
+        let cluster = outcomes
             .first()
-            .map(|default| self.changes(default).roles)
+            .map(|default| self.changes(default))
             .unwrap_or_default();
         let record = |outcome: &KeyspaceOutcome| {
             let (before, is_sealed) = (outcome.before.as_ref(), !outcome.installations.is_empty());
             let members = before.map_or(&[][..], Configuration::members);
             let mut changes = self.changes(outcome);
-            for (node, role) in members
-                .iter()
-                .filter_map(|member| cluster_roles.get_key_value(&member.node))
-            {
-                changes.roles.entry(*node).or_insert(*role);
+            for (nodes, role) in [(&cluster.demoted, Role::Learner), (&cluster.promoted, Role::Voter)] {
+                let following = members.iter().filter(|member| nodes.contains_key(&member.node));
+                following.for_each(|member| changes.assign(member.node, member.role, role));
             }
             let appended = outcome
                 .configuration
@@ -326,20 +328,23 @@ impl<'r> Survey<'r> {
                 .clone()
                 .filter(|_| !outcome.installations.is_empty()),
         };
-        let roles = before
-            .zip(after.as_ref())
-            .map(|(before, after)| LogChanges::roles_between(before, after));
         let replicas = self
             .reports
             .values()
             .filter_map(|report| report.replicas.get(&outcome.log));
-        LogChanges {
-            roles: roles.unwrap_or_default(),
+        let mut changes = LogChanges {
             replaces_system: after.is_some(),
             home: replicas
                 .max_by_key(|replica| replica.applied)
                 .and_then(|newest| newest.home.clone()),
+            ..LogChanges::default()
+        };
+        for member in after.iter().flat_map(Configuration::members) {
+            if let Some(known) = before.and_then(|before| before.member(member.node)) {
+                changes.assign(member.node, known.role, member.role);
+            }
         }
+        changes
     }
 
     /// Returns the keyspaces of the newest catalogue, and those of which a survivor has a replica.

@@ -11,7 +11,7 @@ use std::fmt::Debug;
 use paxos::{
     Ballot, Batch, Command, CommandId, Configurations, JournalEntry, MemberId, Record, RecoveredState, Slot, Value,
 };
-use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
+use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use storage::machine::{LogReferences, PlacementRule, RecoveryCommand};
@@ -390,7 +390,9 @@ fn the_stored_record_keeps_its_format() {
         }},
     });
     let mut record = Survivors::new(SMALL_PHASE_2).recover().unwrap().record.unwrap();
-    let changes = serde_json::json!({"roles": {"3": "learner", "4": "learner"}, "replaces_system": true, "home": ""});
+    let changes = serde_json::json!({
+        "demoted": {"3": "voter", "4": "voter"}, "promoted": {}, "replaces_system": true, "home": "",
+    });
     // Release 0.5 lacks these two fields.
     let log = record.logs.get_mut(&DEFAULT).unwrap();
     assert_eq!(log.changes.take(), serde_json::from_value(changes).unwrap());

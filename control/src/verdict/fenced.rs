@@ -20,8 +20,17 @@ pub struct FencedData {
     pub may_have_lost_writes: bool,
 }
 
-/// The fenced data of each member that may have some; `None` until that member has reported.
-pub type FencedReports = BTreeMap<NodeId, Option<FencedData>>;
+/// What an observer knows about a node's fenced data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FencedReport {
+    /// The node has not reported yet. It was a member of these keyspaces before the last recovery.
+    Expected(BTreeSet<String>),
+    /// Its last report.
+    Received(FencedData),
+}
+
+/// The nodes that may have fenced data.
+pub type FencedReports = BTreeMap<NodeId, FencedReport>;
 
 /// A member that has fenced data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,9 +44,12 @@ pub struct FencedMember {
 
 impl FencedMember {
     pub(super) fn list(reports: &FencedReports, members: &[Member]) -> Vec<FencedMember> {
-        let describe = |member: &Member| {
-            let (name, data) = (member.name.clone(), reports.get(&member.node)?.clone()?);
-            Some(FencedMember { name, data })
+        let describe = |member: &Member| match reports.get(&member.node)? {
+            FencedReport::Expected(_) => None,
+            FencedReport::Received(data) => Some(FencedMember {
+                name: member.name.clone(),
+                data: data.clone(),
+            }),
         };
         members.iter().filter_map(describe).collect()
     }

@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 pub use absence::AbsentMember;
 pub use consistency::Consistency;
 pub use expiry::{CertificateInfo, CertificateKind, ExpiryLevel};
-pub use fenced::{FencedData, FencedMember, FencedReports};
+pub use fenced::{FencedData, FencedMember, FencedReport, FencedReports};
 pub use judge::judge;
 pub use links::LinkVerdict;
 pub use observation::{LeaderFault, LogObservation, Observation, ReplicaReport};

@@ -4,7 +4,7 @@ use quorum::{Member, NodeId};
 use storage::machine::Keyspace;
 
 use super::observation::relabeled;
-use super::{Compliance, FencedReports};
+use super::{Compliance, FencedReport, FencedReports};
 
 /// The state of a placement under the nodes' current labels.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,9 +41,16 @@ impl Residency {
             .filter(|(node, _)| current(**node).is_none() || is_outside(node))
         {
             match report {
-                Some(data) if data.keyspaces.contains(&row.name) && is_outside(node) => fenced.push(*node),
-                Some(data) if !data.keyspaces.contains(&row.name) && !data.has_unknown_keyspaces => {}
-                _ => is_uncertain |= row.erasure(*node, None).is_some(),
+                // A keyspace that was restored under the same name has the same data.
+                FencedReport::Received(data) if data.keyspaces.contains(&row.name) && is_outside(node) => {
+                    fenced.push(*node)
+                }
+                FencedReport::Received(data) => {
+                    is_uncertain |= data.keyspaces.contains(&row.name) || data.has_unknown_keyspaces
+                }
+                FencedReport::Expected(names) => {
+                    is_uncertain |= names.contains(&row.name) || row.erasure(*node, None).is_some()
+                }
             }
         }
         unerased.extend(&fenced);

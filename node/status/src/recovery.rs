@@ -15,6 +15,9 @@ pub struct RecoveryStatus {
     pub finished: bool,
     /// The names of the lost nodes.
     pub lost: Vec<String>,
+    /// Those of them that are not readmitted yet.
+    #[serde(skip)]
+    excluded: Vec<String>,
 }
 
 impl NodeStatus {
@@ -27,6 +30,11 @@ impl NodeStatus {
             .map(|record| RecoveryStatus {
                 id: record.name(),
                 finished: record.phase > RecoveryPhase::Installing,
+                excluded: members
+                    .iter()
+                    .filter(|member| record.excludes(member.node, member.incarnation))
+                    .map(|member| member.name.clone())
+                    .collect(),
                 lost: record
                     .awaited(members)
                     .iter()
@@ -44,6 +52,7 @@ impl NodeStatus {
             .iter()
             .any(|keyspace| keyspace.reason == Some(Reason::NoQuorum));
         let lost = self.recovery.as_ref().map_or(&[][..], |recovery| &recovery.lost);
+        let excluded = self.recovery.as_ref().map_or(&[][..], |recovery| &recovery.excluded);
         let names = self.abbreviate(lost);
         let unfenced = self.members.iter().find(|member| {
             lost.contains(&member.name)
@@ -53,6 +62,7 @@ impl NodeStatus {
                     .is_some_and(|rejection| rejection.reason == "wrong_cluster")
         });
         if self.recovery.as_ref().is_some_and(|recovery| !recovery.finished) {
+            let names = self.abbreviate(excluded);
             Some(format!(
                 "A recovery has not finished. If its command has ended, repeat it: synod recover --lost {names} --yes"
             ))
@@ -61,7 +71,7 @@ impl NodeStatus {
                 "WARNING: {} runs, and is not fenced. If this lasts, stop it: it was recovered separately (split brain), or needs an upgrade",
                 member.name
             ))
-        } else if lacks_quorum && verdict.down.iter().any(|name| !lost.contains(name)) {
+        } else if lacks_quorum && verdict.down.iter().any(|name| !excluded.contains(name)) {
             let down = self.abbreviate(&verdict.down);
             Some(format!(
                 "If the nodes that are down will not return soon, see what a recovery would lose: synod recover --lost {down} --dry-run"

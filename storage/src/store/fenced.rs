@@ -40,6 +40,46 @@ impl Store {
         crate::inspect::size(dir).map_err(io::Error::other)
     }
 
+    /// Durably deletes a data directory that no node uses, and its entry `last` after all others. Mount points stay, with
+    /// the entries that their file systems have created.
+    ///
+    /// # Errors
+    /// Returns the I/O error with its path. Also fails at a link to a directory, whose target may be in use.
+    pub fn delete_data(dir: &Path, last: &str) -> io::Result<()> {
+        let named =
+            |path: &Path, error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
+        if dir.is_symlink() {
+            return Err(named(
+                dir,
+                io::Error::other("this is a symbolic link: delete its data and the link yourself"),
+            ));
+        }
+        let mut entries: Vec<_> = fs::read_dir(dir)
+            .and_then(Iterator::collect)
+            .map_err(|error| named(dir, error))?;
+        entries.retain(|entry| !is_file_system_entry(&entry.file_name()));
+        entries.sort_by_key(|entry| entry.file_name() == last);
+        for path in entries.iter().map(fs::DirEntry::path) {
+            if path.is_dir() {
+                Store::delete_data(&path, last)?;
+            } else {
+                fs::remove_file(&path).map_err(|error| named(&path, error))?;
+            }
+        }
+        sync(dir)?;
+        match fs::remove_dir(dir) {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::ResourceBusy | io::ErrorKind::DirectoryNotEmpty
+                ) =>
+            {
+                Ok(())
+            }
+            removed => removed.map_err(|error| named(dir, error)),
+        }
+    }
+
     /// Marks a directory without a store as [partly created](super::DirectoryStatus::HalfMade), so that one can be created
     /// there beside the node's other files.
     ///

@@ -1,7 +1,5 @@
 //! What a rejoin undoes, and what it keeps (R21).
 
-use storage::machine::Keyspaces;
-
 use super::*;
 use crate::system_chooser::SystemChooser;
 
@@ -21,17 +19,23 @@ pub(super) fn with_roles(present: &Configuration, numbers: &[u64], role: Role) -
 struct Recovered {
     record: RecoveryRecord,
     present: Configuration,
-    keyspaces: Keyspaces,
+    home: &'static str,
 }
 
 impl Recovered {
     fn new(before: &Configuration, earlier: Option<&RecoveryRecord>) -> Recovered {
+        Recovered::without(&[3, 4], before, earlier)
+    }
+
+    fn without(lost: &[u64], before: &Configuration, earlier: Option<&RecoveryRecord>) -> Recovered {
         let mut survivors = Survivors::new("majority").with_log(1, "majority", &ALL);
         survivors.order.attempt = earlier.map_or(1, |earlier| earlier.id() + 1);
         for node in [1, 2] {
             survivors.replica(node, DEFAULT).configurations = Configurations::new(before.clone());
             survivors.report(node).record = earlier.cloned();
         }
+        survivors.reports.retain(|node, _| !lost.contains(&node.0));
+        (survivors.order.lost, survivors.order.survivors) = (nodes(lost), &nodes(&ALL) - &nodes(lost));
         let mut outcome = survivors.recover().unwrap();
         Recovered {
             record: RecoveryRecord {
@@ -39,7 +43,7 @@ impl Recovered {
                 ..outcome.record.unwrap()
             },
             present: outcome.keyspaces.remove(0).configuration.unwrap(),
-            keyspaces: Keyspaces::default(),
+            home: "",
         }
     }
 
@@ -53,7 +57,8 @@ impl Recovered {
             log: DEFAULT,
             present: &self.present,
             cluster: &self.present,
-            keyspaces: &self.keyspaces,
+            home: self.home,
+            keyspaces: &[],
             chooser: &SystemChooser::default(),
             returned: &nodes(returned),
         };
@@ -77,9 +82,8 @@ fn the_quorum_system_is_restored_once_all_voters_are_back_and_only_once() {
 
 #[test]
 fn all_roles_return_also_after_a_second_recovery_and_from_a_record_of_release_0_5() {
-    let standby = with_roles(&configuration("majority", &ALL), &[1, 2], Role::Learner);
     let acceptors = with_roles(&configuration(SMALL_PHASE_2, &ALL), &[1, 2, 3], Role::Acceptor);
-    for before in [standby, acceptors] {
+    for before in [standby(), acceptors] {
         let [first, mut released] = [(); 2].map(|()| Recovered::new(&before, None));
         released.record.logs.get_mut(&DEFAULT).unwrap().changes = None;
         for mut log in [first.again(), released.again(), first, released] {
@@ -97,7 +101,7 @@ fn later_decisions_stay() {
     assert!(!log.rejoin(&[3, 4]));
 
     let mut log = recovered();
-    log.keyspaces.home = "elsewhere".to_owned();
+    log.home = "elsewhere";
     assert!(log.rejoin(&[3, 4]) && log.present.is_same(&configuration("majority", &ALL)));
 
     let mut log = recovered();
@@ -127,4 +131,43 @@ fn only_a_log_that_is_known_to_be_left_over_is_restored_after_the_end() {
     assert_eq!([DEFAULT, 1].map(|id| log.record.awaits_rejoin(id)), [false, true]);
     log.record.progress = RejoinProgress::default();
     assert_eq!([DEFAULT, 1].map(|id| log.record.awaits_rejoin(id)), [false, false]);
+}
+
+fn standby() -> Configuration {
+    let mut proposal = with_roles(&configuration("majority", &ALL), &[1, 2], Role::Learner)
+        .proposal()
+        .clone();
+    proposal.members[..2]
+        .iter_mut()
+        .for_each(|member| member.region = "standby".to_owned());
+    Configuration::new(proposal).unwrap()
+}
+
+#[test]
+fn a_promoted_standby_that_is_lost_too_votes_until_the_others_are_back() {
+    let first = Recovered::new(&standby(), None);
+    let mut log = Recovered::without(&[2, 3, 4], &first.present, Some(&first.record));
+    assert!(log.rejoin(&[2]) && log.present.is_same(&first.present));
+    assert!(log.rejoin(&[2, 3, 4]) && log.present.is_same(&standby()));
+}
+
+#[test]
+fn a_standby_that_has_become_the_home_keeps_its_votes() {
+    let mut log = Recovered::new(&standby(), None);
+    log.home = "standby";
+    assert!(log.rejoin(&[3, 4]) && log.present.is_same(&with_roles(&standby(), &ALL, Role::Voter)));
+}
+
+#[test]
+fn a_new_node_with_the_number_of_a_removed_one_inherits_nothing() {
+    for role in [Role::Learner, Role::Voter] {
+        let mut log = Recovered::new(&configuration(SMALL_PHASE_2, &ALL), None);
+        log.record.progress.removed = nodes(&[4]);
+        log.present = with_roles(&log.present, &[4], role);
+        assert!(log.rejoin(&[3]) && !log.record.awaits_rejoin(DEFAULT));
+        assert!(
+            log.present
+                .is_same(&with_roles(&configuration("majority", &ALL), &[4], role))
+        );
+    }
 }

@@ -102,11 +102,13 @@ impl RecoveryService {
         let is_current = !status.is_changing() && cluster.epoch().0 >= record.progress.cluster_epoch;
         let present = status.active_configurations().pop().filter(|_| is_current);
         let present = present.ok_or(ExecutionError::Changing)?;
+        let keyspaces = self.logs.poll_keyspaces(|_| id == record.cluster_id).await;
         let step = record.plan_rejoin(&RejoinView {
             log: id,
             present: &present,
             cluster: &cluster,
-            keyspaces: &*log.state.keyspaces().ok_or(ExecutionError::Starting)?,
+            home: &log.state.keyspaces().ok_or(ExecutionError::Starting)?.home,
+            keyspaces: &keyspaces.map_err(|_incomplete| ExecutionError::Starting)?,
             chooser: &status.system_chooser(),
             returned,
         });

@@ -1,7 +1,7 @@
 //! Lists and deletes the data that this node has set aside when it was [fenced](super::fenced).
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -45,20 +45,7 @@ pub(super) fn delete(data_dir: &Path, names: &BTreeSet<String>) -> io::Result<()
         .iter()
         .filter(|(name, _)| names.contains(name))
     {
-        let mut paths = entries(dir)?;
-        paths.sort_by_key(|path| path.ends_with(RecoveryRecord::FILE_NAME));
-        for path in paths {
-            let remove = if path.is_dir() {
-                fs::remove_dir_all
-            } else {
-                fs::remove_file
-            };
-            optional(remove(path.clone()))
-                .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))?;
-        }
-        File::open(dir)?.sync_all()?;
-        // A mount point stays, and is not listed once it is empty.
-        let _ = fs::remove_dir(dir);
+        Store::delete_data(dir, RecoveryRecord::FILE_NAME)?;
     }
     Ok(())
 }
@@ -73,7 +60,7 @@ fn find_directories(data_dir: &Path) -> io::Result<Vec<(String, PathBuf)>> {
         let name = dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let id = name.trim_end_matches("-again");
         let has_id = id.len() == ID_DIGITS && id.bytes().all(|digit| digit.is_ascii_hexdigit());
-        if dir.join(RecoveryRecord::FILE_NAME).exists() || (has_id && !entries(&dir)?.is_empty()) {
+        if dir.join(RecoveryRecord::FILE_NAME).exists() || (has_id && Store::directory_bytes(&dir)? > 0) {
             found.push((name, dir));
         }
     }
@@ -101,6 +88,7 @@ mod tests {
             fs::create_dir_all(fenced.join(dir)).unwrap();
             fs::write(fenced.join(dir).join("file"), "data").unwrap();
         }
+        fs::create_dir(fenced.join("0123456789abcdef-again/keyspaces/1/lost+found")).unwrap();
         let data = list(data_dir.path()).unwrap();
         assert_eq!(
             (data.bytes, data.has_unknown_keyspaces, data.may_have_lost_writes),

@@ -2,13 +2,13 @@
 //!
 //! A running node gains no fenced data, so a member that has reported none is asked again only when it reconnects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use admin_api::recovery::{DeleteFencedRequest, DeleteFencedResponse};
 use control::recovery::RecoveryRisk;
-use control::verdict::{FencedData, FencedMember, FencedReports};
+use control::verdict::{FencedData, FencedMember, FencedReport, FencedReports};
 use quorum::NodeId;
 use tokio::time::{Instant, sleep};
 
@@ -62,7 +62,21 @@ impl RecoveryService {
             .iter()
             .filter(|node| !earlier.iter().all(|id| has_survived(*node, id)));
         let nodes = record.lost.iter().map(|lost| &lost.node).chain(rejoined);
-        self.update_reports(|reports| reports.extend(nodes.map(|node| (*node, None))));
+        self.update_reports(|reports| {
+            for &node in nodes {
+                let logs = record
+                    .logs
+                    .values()
+                    .filter(|log| log.roles.is_empty() || log.role(node).is_some());
+                let mut names = BTreeSet::from_iter(logs.map(|log| log.keyspace.name.clone()));
+                if let Some(FencedReport::Expected(keyspaces) | FencedReport::Received(FencedData { keyspaces, .. })) =
+                    reports.remove(&node)
+                {
+                    names.extend(keyspaces);
+                }
+                reports.insert(node, FencedReport::Expected(names));
+            }
+        });
         record.id()
     }
 
@@ -96,7 +110,7 @@ impl RecoveryService {
             };
             self.update_reports(|reports| match data.directories.is_empty() {
                 true => _ = reports.remove(&node),
-                false => _ = reports.insert(node, Some(data.clone())),
+                false => _ = reports.insert(node, FencedReport::Received(data.clone())),
             });
             Ok(data)
         };

@@ -1,10 +1,12 @@
 //! R14: asks the peers for a recovery that this node has missed, or whose end it has missed.
 
+use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::failure::{FatalError, during};
-use control::recovery::{PeerRecordEffect, RecoveryPhase, RecoveryRecord};
+use control::recovery::{PeerRecordEffect, RecoveryPhase, RecoveryRecord, RejoinProgress};
 use paxos::{Ballot, MemberId, Slot};
 use quorum::{Configuration, Member};
 use settings::Settings;
@@ -43,6 +45,23 @@ pub(crate) struct GenerationMonitor {
 impl GenerationMonitor {
     /// Runs until this node is fenced, which replaces the process. Returns only if that fails.
     pub(crate) async fn run(self) -> FatalError {
+        tokio::select! {
+            error = self.compare_with_peers() => error,
+            never = self.watch_removals() => match never {},
+        }
+    }
+
+    async fn watch_removals(&self) -> Infallible {
+        let mut changes = self.state.subscribe();
+        loop {
+            tokio::select! {
+                _ = changes.changed() => {}
+                () = self.record_removals() => {}
+            }
+        }
+    }
+
+    async fn compare_with_peers(&self) -> FatalError {
         let (mut changes, mut mismatches) = (self.state.subscribe(), self.mismatches.clone());
         self.logs
             .default
@@ -57,7 +76,6 @@ impl GenerationMonitor {
             tokio::select! {
                 _ = timeout(interval, mismatches.changed()) => {}
                 _ = changes.changed() => continue,
-                () = self.end_after_removal() => {}
             }
             let caller = &self.logs.caller;
             let mut calls = caller.call_all(
@@ -104,8 +122,8 @@ impl GenerationMonitor {
         }
     }
 
-    /// Ends a recovery once its lost nodes are removed, because their numbers may be used again.
-    async fn end_after_removal(&self) {
+    /// Records the next removal of lost nodes, whose numbers may be used again. The last one ends the recovery.
+    async fn record_removals(&self) {
         let Some(record) = self
             .state
             .record()
@@ -113,20 +131,43 @@ impl GenerationMonitor {
         else {
             return std::future::pending().await;
         };
-        let are_removed = |status: &NodeStatus| {
-            let has_none = status
+        let lost = BTreeSet::from_iter(
+            record
+                .lost
+                .iter()
+                .map(|lost| lost.node)
+                .filter(|node| record.has_lost(*node)),
+        );
+        let find_removed = |status: &NodeStatus| {
+            let newest = status
                 .newest()
-                .is_some_and(|newest| record.awaited(&newest.configuration.members).is_empty());
-            has_none && status.is_current() && !status.is_joining()
+                .filter(|_| status.is_current() && !status.is_joining())?;
+            let removed = &lost - &newest.configuration.members.iter().map(|member| member.node).collect();
+            (lost.is_empty() || !removed.is_empty()).then_some(removed)
         };
-        self.logs.default.wait_for_status(are_removed).await;
-        if let Err(error) = self
-            .state
-            .lock()
-            .await
-            .update(|participant| participant.advance(record.id(), RecoveryPhase::Rejoined))
-        {
-            warn!(%error, "failed to record the end of the recovery, will retry");
+        self.logs
+            .default
+            .wait_for_status(|status| find_removed(status).is_some())
+            .await;
+        let Some(removed) = find_removed(&self.logs.default.status()) else {
+            return;
+        };
+        let phase = if removed == lost {
+            RecoveryPhase::Rejoined
+        } else {
+            record.phase
+        };
+        let progress = RejoinProgress {
+            removed,
+            ..RejoinProgress::default()
+        };
+        let recorded = self.state.lock().await.update(|participant| {
+            participant.add_progress(record.id(), &progress);
+            participant.advance(record.id(), phase)
+        });
+        if let Err(error) = recorded {
+            warn!(%error, "failed to record the removal of lost nodes, will retry");
+            sleep(MIN_INTERVAL).await;
         }
     }
 

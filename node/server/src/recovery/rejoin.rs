@@ -33,8 +33,12 @@ impl RecoveryService {
         let cluster = self.cluster()?;
         let named = select_nodes(&cluster, &request.nodes)?;
         let lost = cluster.members().iter().filter(|member| record.has_lost(member.node));
+        // A node that was readmitted earlier and is down again must not delay the named ones.
+        let connected = self.logs.default.status().connected_nodes();
+        let is_away =
+            |node| !named.contains(&node) && !connected.contains(&node) && record.awaits_node(record.cluster_id, node);
         let (still_lost, returned): (Vec<&Member>, Vec<&Member>) =
-            lost.partition(|member| record.excludes(member.node, member.incarnation));
+            lost.partition(|member| record.excludes(member.node, member.incarnation) || is_away(member.node));
         let others = Vec::from_iter(
             still_lost
                 .iter()

@@ -7,7 +7,6 @@ use control::recovery::{
 };
 use control::system_chooser::SystemChooser;
 use quorum::{Configuration, NodeId, NodeSet, Proposal, SystemSpec};
-use storage::machine::Keyspaces;
 
 use super::commands::{WAIVERS, node_ids};
 use super::{LOG, hosts};
@@ -156,7 +155,8 @@ fn next_step(record: &RecoveryRecord, present: &Configuration, returned: &BTreeS
         log: LOG,
         present,
         cluster: present,
-        keyspaces: &Keyspaces::default(),
+        home: "",
+        keyspaces: &[],
         chooser: &SystemChooser::default(),
         returned,
     };
