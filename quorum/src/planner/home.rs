@@ -21,6 +21,40 @@ const NOTICEABLE_MICROS: u64 = 5_000;
 const LOCAL_ROUND_TRIP_MICROS: u64 = 1_000;
 const STEP_MICROS: u64 = 10_000;
 
+/// Returns the default quorum system of a log in `home`. It is [the fastest one](plan_fastest_for_home), except that
+/// with two regions every commit reaches both. If a region has a single voter, commits would depend on that node, so
+/// the result is then the cluster's own system or a majority.
+///
+/// # Errors
+/// As [`plan_fastest_for_home`].
+pub fn plan_for_home(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<SystemSpec, PlanError> {
+    let usual = plan_request(cluster, home, measured)?;
+    let durable = usual.clone().with_two_site_durability();
+    if durable == usual {
+        return plan_fastest_for_home(cluster, home, measured);
+    }
+    let own = find_led_from(home, evaluate(&usual, cluster.spec())?)?;
+    let is_durable = cluster.hazards_of(FailureDomain::Region).is_empty();
+    let is_available = own.electing.covers(usual.electing) && own.committing.covers(usual.committing);
+    if durable.committing.nodes == 0 {
+        return Ok(if is_durable || is_available {
+            own.system
+        } else {
+            SystemSpec::Majority
+        });
+    }
+    // All systems whose commits reach the other region are equally fast.
+    if is_durable && is_available {
+        return Ok(own.system);
+    }
+    Ok(find_led_from(home, plan(&durable)?.choices)?.system)
+}
+
+fn find_led_from(home: &str, choices: Vec<PlanChoice>) -> Result<PlanChoice, PlanError> {
+    let found = choices.into_iter().find(|choice| choice.region == home);
+    found.ok_or_else(|| PlanError(format!("no member in {home} may lead")))
+}
+
 /// Returns the quorum system with the fastest commits in `home` among those that tolerate the [default
 /// failures](FailureCounts::default_for). Among systems that are about equally fast, it prefers the cluster's own, and
 /// then one that is as fault tolerant as the cluster's. If the cluster's own is not `majority` and has an
@@ -28,16 +62,18 @@ const STEP_MICROS: u64 = 10_000;
 ///
 /// # Errors
 /// [`PlanError`] if a round trip from `home` is unknown, or no system tolerates the default failures.
-pub fn plan_for_home(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<SystemSpec, PlanError> {
+pub fn plan_fastest_for_home(
+    cluster: &Configuration,
+    home: &str,
+    measured: &RoundTrips,
+) -> Result<SystemSpec, PlanError> {
     let usual = plan_request(cluster, home, measured)?;
-    let from_home = |choices: Vec<PlanChoice>| choices.into_iter().find(|choice| choice.region == home);
-    let nobody = || PlanError(format!("no member in {home} may lead"));
-    let own = from_home(evaluate(&usual, cluster.spec())?).ok_or_else(nobody)?;
+    let own = find_led_from(home, evaluate(&usual, cluster.spec())?)?;
     // With two voters, the fastest quorum would be a single disk.
     if usual.electing.nodes == 0 {
         return Ok(own.system);
     }
-    let fastest = from_home(plan(&usual)?.choices).ok_or_else(nobody)?;
+    let fastest = find_led_from(home, plan(&usual)?.choices)?;
     let is_as_fast = |choice: &PlanChoice| choice.commit / STEP_MICROS <= fastest.commit / STEP_MICROS;
     if is_as_fast(&own) && own.electing.covers(usual.electing) && own.committing.covers(usual.committing) {
         // Majorities stay, because they need no attention when members change.
@@ -56,7 +92,10 @@ pub fn plan_for_home(cluster: &Configuration, home: &str, measured: &RoundTrips)
         committing: losses,
         ..usual
     });
-    let strong = strong.ok().and_then(|plan| from_home(plan.choices)).filter(is_as_fast);
+    let strong = strong
+        .and_then(|plan| find_led_from(home, plan.choices))
+        .ok()
+        .filter(is_as_fast);
     Ok(strong.unwrap_or(fastest).system)
 }
 

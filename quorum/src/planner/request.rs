@@ -168,6 +168,27 @@ impl PlanRequest {
         }
     }
 
+    /// If the voters are in exactly two regions, requires every commit to reach both, so that the loss of one loses no
+    /// acknowledged write. Commits then cannot tolerate the loss of a region's only voter.
+    #[must_use]
+    pub fn with_two_site_durability(mut self) -> PlanRequest {
+        let voters = |region: &String| {
+            let members = self.members.iter();
+            members
+                .filter(|member| member.role.votes() && member.region == *region)
+                .count()
+        };
+        let sizes: Vec<usize> = self.regions.iter().map(voters).filter(|size| *size > 0).collect();
+        if sizes.len() == 2 {
+            // A region can be a phase 1 quorum only if every phase 2 quorum has a node in it.
+            self.electing.regions = 1;
+            if sizes.contains(&1) {
+                self.committing = FailureCounts::default();
+            }
+        }
+        self
+    }
+
     /// Returns why the request itself is invalid, if it is.
     pub(super) fn validation_error(&self) -> Option<String> {
         let regions = self.regions.len();

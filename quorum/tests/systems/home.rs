@@ -3,7 +3,7 @@
 
 use quorum::goal::find_improvement;
 use quorum::latency::{RoundTrips, commit_cost};
-use quorum::planner::plan_for_home;
+use quorum::planner::{plan_fastest_for_home, plan_for_home};
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Phase};
 
@@ -34,6 +34,12 @@ fn chosen(regions: &[&str], system: &str, apart: u64) -> Configuration {
     try_spec(regions, first).expect("safe")
 }
 
+fn fastest(regions: &[&str], system: &str, apart: u64) -> Configuration {
+    let cluster = configuration(regions, system);
+    let system = plan_fastest_for_home(&cluster, "a", &measured(&cluster, apart, 0));
+    try_spec(regions, system.expect("there is one")).expect("safe")
+}
+
 fn survives(configuration: &Configuration, domain: FailureDomain) -> u32 {
     let [one, two] = Phase::BOTH.map(|phase| configuration.tolerance(phase, domain).expect("few").survives);
     one.min(two)
@@ -50,6 +56,9 @@ fn the_system_of_the_cluster_stays_unless_another_is_noticeably_faster() {
         (&["a", "a", "a"], 0),
         (&["a"], 0),
         (&["a", "b"], 70_000),
+        (&["a", "a", "b", "b"], 70_000),
+        (&["a", "a", "b"], 70_000),
+        (&["a", "a", "a", "b"], 70_000),
     ] {
         let system = chosen(regions, "majority", apart).spec().to_string();
         assert_eq!(system, "majority", "{regions:?}, {apart} apart");
@@ -62,7 +71,7 @@ fn a_faster_system_still_survives_the_usual_losses() {
     let five = chosen(&["a", "b", "c", "d", "e"], "majority", 40_000);
     assert_eq!(commit_cost(&five, Phase::Two, 0, &[0, 40, 80, 120, 160]), Some(40));
     assert!(survives(&five, FailureDomain::Region) >= 1, "{five:?}");
-    let two = chosen(&["a", "a", "b", "b"], "majority", 40_000);
+    let two = fastest(&["a", "a", "b", "b"], "majority", 40_000);
     assert_eq!(commit_cost(&two, Phase::Two, 0, &[0, 1, 40, 40]), Some(1));
     assert!(survives(&two, FailureDomain::Node) >= 1, "{two:?}");
 }
@@ -75,7 +84,7 @@ fn a_risk_of_the_cluster_is_not_passed_on() {
 
 #[test]
 fn counts_of_the_cluster_become_weights_that_survive_more() {
-    let weighted = chosen(&["a", "a", "b", "b", "b"], "counts 4/2", 70_000);
+    let weighted = fastest(&["a", "a", "b", "b", "b"], "counts 4/2", 70_000);
     assert_eq!(weighted.spec().to_string(), "weighted 4/4 of (1=2, 2=2, 3, 4, 5)");
 }
 
@@ -108,4 +117,21 @@ fn a_round_trip_that_is_not_known_is_named() {
     let cluster = configuration(&["a", "b", "c"], "majority");
     let refused = plan_for_home(&cluster, "a", &RoundTrips::default()).expect_err("nothing is measured");
     assert_eq!(refused.to_string(), "the round trip between a and b is not known");
+}
+
+#[test]
+fn with_two_sites_neither_commits_alone() {
+    for (regions, system) in [
+        (&["a", "a", "b", "b"][..], "counts 3/2"),
+        (&["a", "a", "b", "b"], "weighted 4/3 of (1=2, 2=2, 3, 4)"),
+        (&["a", "a", "a", "b", "b"], "majority"),
+        (&["a", "a", "b", "b", "b"], "majority"),
+        (&["a", "a", "a", "b", "b", "b"], "majority"),
+    ] {
+        for apart in [0, 70_000] {
+            let safe = chosen(regions, system, apart);
+            assert!(safe.hazards_of(FailureDomain::Region).is_empty(), "{safe:?}");
+            assert!(survives(&safe, FailureDomain::Node) >= 1, "{safe:?}");
+        }
+    }
 }

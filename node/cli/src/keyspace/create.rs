@@ -7,11 +7,12 @@ use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::placement::{allows, describe_regions};
 use client::survey::region::commits_alone;
-use control::assessment::new_region_risk;
+use control::assessment::added_risks;
 use quorum::goal::{SurvivalGoal, Survive};
 use quorum::latency::RoundTrips;
-use quorum::planner::plan_for_home;
-use quorum::{Configuration, Proposal};
+use quorum::planner::{plan_fastest_for_home, plan_for_home};
+use quorum::resilience::FailureDomain;
+use quorum::{Configuration, Proposal, SystemSpec};
 use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
 
@@ -36,7 +37,8 @@ pub(super) struct CreateArgs {
     #[command(flatten)]
     placement: PlacementOptions,
     /// The quorum system [default: that of `default`, unless another one has noticeably faster writes in the home
-    /// region and still survives the loss of a node, and of a region if there are three]
+    /// region and still survives the loss of a node, and of a region if there are three. With two regions of at least
+    /// two voters each, one whose commits reach both]
     #[arg(long, value_name = "SYSTEM", conflicts_with_all = ["survive", "adapt"])]
     system: Option<String>,
     #[command(flatten)]
@@ -290,12 +292,7 @@ impl<'a> KeyspaceSpec<'a> {
             system,
             ..now.proposal().clone()
         };
-        let planned = now.followed_by(proposal)?;
-        // With only two regions, the planner lets the home region commit alone. Choosing regions must not imply that.
-        if !self.placement.regions().is_empty() && new_region_risk(now, &planned).is_some() {
-            return Ok(now.followed_by(now.proposal().clone())?);
-        }
-        Ok(planned)
+        Ok(now.followed_by(proposal)?)
     }
 
     /// Prints the configuration next to that of `default`, and fails if it has risks that are not accepted.
@@ -327,15 +324,56 @@ impl<'a> KeyspaceSpec<'a> {
             let trades = planned.compare_read_modes(wanted, leader, &round_trips, known.leases);
             self.print("info", &read_modes::table(&trades, &planned));
         }
-        if self.system.is_none() && !self.for_restore && would_commit_at_home(wanted, home, &round_trips) {
-            let text = format!(
-                "writes wait for another region; with `--survive zone --accept-risk one-region` they commit within {home}"
-            );
+        if self.system.is_none()
+            && !self.for_restore
+            && let Some(text) = describe_alternative(live.newest(), wanted, home, &round_trips)
+        {
             self.print("info", &text);
         }
         // The dry run of a migration must reject everything that the real run would reject.
         check_risks(&comparison, self.dry_run && !self.for_restore)
     }
+}
+
+/// Describes how to get faster writes than with the `planned` default, or more durable ones.
+fn describe_alternative(
+    cluster: &Configuration,
+    planned: &Configuration,
+    home: &str,
+    round_trips: &RoundTrips,
+) -> Option<String> {
+    let options = |other: &Configuration| {
+        let risks = added_risks(cluster, other, &[]);
+        let risks = Vec::from_iter(risks.iter().map(|added| format!(" --accept-risk {}", added.risk)));
+        format!("--system '{}'{}", other.spec(), risks.concat())
+    };
+    if let [one, other] = &planned.units(FailureDomain::Region)[..] {
+        if let Some(site) = [one, other].into_iter().find(|site| commits_alone(planned, &site.name)) {
+            let both = format!("2 of (any@{}, any@{})", one.name, other.name);
+            let durable = with_system(planned, both.parse().ok()?)?;
+            return Some(format!(
+                "the loss of {} can lose acknowledged writes; with `{}` every write waits for both regions",
+                site.name,
+                options(&durable)
+            ));
+        }
+        let fastest = plan_fastest_for_home(planned, home, round_trips).ok();
+        let fastest = fastest.and_then(|system| with_system(planned, system));
+        if let Some(fastest) = fastest.filter(|fastest| commits_alone(fastest, home)) {
+            return Some(format!(
+                "writes wait for both regions; with `{}` they commit within {home}, and can be lost with it",
+                options(&fastest)
+            ));
+        }
+    }
+    let goal = "--survive zone --accept-risk one-region";
+    would_commit_at_home(planned, home, round_trips)
+        .then(|| format!("writes wait for another region; with `{goal}` they commit within {home}"))
+}
+
+fn with_system(configuration: &Configuration, system: SystemSpec) -> Option<Configuration> {
+    let proposal = configuration.proposal().clone();
+    Configuration::new(Proposal { system, ..proposal }).ok()
 }
 
 /// Returns whether the goal to survive a zone would let `home` commit alone, which it cannot under `planned`.
@@ -345,14 +383,10 @@ fn would_commit_at_home(planned: &Configuration, home: &str, round_trips: &Round
         home: Some(home.to_owned()),
         adapt: false,
     };
-    let with_system = |system| {
-        let proposal = planned.proposal().clone();
-        Configuration::new(Proposal { system, ..proposal }).ok()
-    };
     let derived = goal
         .derive(planned.members(), &[], None, round_trips)
         .ok()
-        .and_then(with_system);
+        .and_then(|system| with_system(planned, system));
     !commits_alone(planned, home) && derived.is_some_and(|derived| commits_alone(&derived, home))
 }
 

@@ -70,7 +70,7 @@ pub(super) struct PlanArgs {
     #[command(flatten)]
     writes: WriteOptions,
     /// The failures that elections and commits must survive [default: a region and a node if there are three regions,
-    /// otherwise a node]
+    /// otherwise a node; with two regions, every commit must reach both]
     #[arg(long, value_name = "FAILURES")]
     survive: Option<FailureCounts>,
     /// The failures that elections must survive; overrides --survive
@@ -208,7 +208,7 @@ impl PlanArgs {
             .unwrap_or_else(|| FailureCounts::default_for(&input.members));
         let rate = self.writes.writes_per_second.unwrap_or(input.writes_per_second);
         let everywhere = self.everywhere || input.reads.everywhere;
-        Ok(PlanRequest {
+        let request = PlanRequest {
             members: input.members.clone(),
             regions,
             round_trips,
@@ -221,6 +221,12 @@ impl PlanArgs {
             commit_within: self
                 .commit_within
                 .map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),
+        };
+        let is_explicit = self.survive.or(self.electing).or(self.committing).is_some();
+        Ok(if is_explicit {
+            request
+        } else {
+            request.with_two_site_durability()
         })
     }
 }
@@ -435,6 +441,26 @@ mod tests {
         );
         let lines = commands(&input, &request, &plan);
         assert!(lines[0].ends_with(" --accept-risk one-region"), "{lines:?}");
+    }
+
+    #[test]
+    fn two_sites_get_a_system_that_loses_no_write_and_the_faster_one_as_an_alternative() {
+        for nodes in ["2,2", "3,2", "2,1", "1,1"] {
+            let sites = ["--regions", "us-east-1,eu-west-1", "--nodes", nodes];
+            let (input, request, plan) = planned(&sites).expect(nodes);
+            let (best, text) = (&plan.choices[0], table(&input, &request, &plan));
+            assert!(best.hazards.is_empty() && best.commit > 50_000, "{text}");
+            assert_eq!(
+                text.contains("loss of one node can stop"),
+                nodes.ends_with('1'),
+                "{text}"
+            );
+            if nodes != "1,1" {
+                assert!(text.contains("is faster, but can lose acknowledged writes"), "{text}");
+                let (_, _, fast) = planned(&[&sites[..], &["--survive", "node"]].concat()).expect(nodes);
+                assert!(fast.choices[0].commit < 1_000, "{nodes}");
+            }
+        }
     }
 
     #[test]

@@ -69,6 +69,7 @@ fn write(input: &PlanInput, request: &PlanRequest, plan: &Plan, out: &mut String
     for hazard in &best.hazards {
         writeln!(out, "\nwarning: {hazard}")?;
     }
+    write_trade_off(plan, out)?;
     let commands = commands(input, request, plan);
     let heading = match &input.current {
         Some(_) if commands.is_empty() => "the cluster already has this system",
@@ -85,6 +86,34 @@ fn write(input: &PlanInput, request: &PlanRequest, plan: &Plan, out: &mut String
             "for a new cluster, in the settings of every initial member:\n  system = {}",
             toml::Value::from(best.system.to_string())
         )?;
+    }
+    Ok(())
+}
+
+/// Explains what it costs that the recommended choice loses no acknowledged write with a region.
+fn write_trade_off(plan: &Plan, out: &mut String) -> std::fmt::Result {
+    let best = &plan.choices[0];
+    // A system that also keeps committing without a region needs no explanation.
+    if best.electing.regions == 0 || best.committing.regions > 0 {
+        return Ok(());
+    }
+    writeln!(
+        out,
+        "\nchoice 1 keeps all acknowledged writes if a region is lost, but writes may then stop"
+    )?;
+    if best.committing.nodes == 0 {
+        writeln!(out, "warning: the loss of one node can stop its writes, too")?;
+    }
+    for (number, choice) in (1..).zip(&plan.choices) {
+        if let ChoiceReason::Survives { electing, .. } = choice.reason
+            && choice.risk.is_some()
+            && choice.commit < best.commit
+        {
+            writeln!(
+                out,
+                "choice {number} is faster, but can lose acknowledged writes with a region: --survive '{electing}'"
+            )?;
+        }
     }
     Ok(())
 }

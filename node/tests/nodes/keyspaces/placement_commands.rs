@@ -202,3 +202,26 @@ async fn a_restore_names_the_saved_settings_that_the_keyspace_lacks() {
         assert!(output.status.success() && text.contains(command), "{text}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn with_two_sites_a_keyspace_commits_in_both_unless_the_printed_alternative_is_chosen() {
+    let mut cluster = Cluster::prepare_in_regions(&["eu", "eu", "us", "us"], "majority");
+    let round_trip = |from, to| std::time::Duration::from_millis(if (from < 3) == (to < 3) { 0 } else { 40 });
+    let _relay = cluster.add_latency(&[], round_trip);
+    cluster.bootstrap().await;
+    let preview = words("keyspace create orders --home eu --dry-run");
+    let preview = run_until(&cluster, &preview, "writes wait for both regions").await;
+    run(&cluster, "keyspace create orders --home eu").await;
+    let repeated = run(&cluster, "keyspace create orders --home eu").await;
+    assert!(repeated.contains("the quorum system majority"), "{repeated}");
+
+    let (_, options) = preview.split_once("`--system '").expect("an alternative");
+    let (system, rest) = options.split_once("' ").expect("a quoted system");
+    let (risks, _) = rest.split_once('`').expect("its risks");
+    let create = [
+        words("keyspace create fast --home eu --system"),
+        vec![system],
+        words(risks),
+    ];
+    run_ok(&cluster, &create.concat()).await;
+}
