@@ -150,7 +150,8 @@ pub enum RestoreError {
     /// The replayed state differs from the state of the node that uploaded a mark.
     #[error(
         "the replay of {url} differs at slot {slot} from the state that the cluster had: the base or a segment belongs \
-         to another history"
+         to another history, or the uploading replica had diverged. For the latter, see --skip-digest-check in \
+         docs/operating/replica-comparison.md"
     )]
     Diverged {
         /// The segment with the mark.

@@ -41,6 +41,7 @@ const PARALLEL_LISTINGS: usize = 8;
 pub struct ArchiveReader {
     bucket: Bucket,
     runtime: Runtime,
+    checks_digests: bool,
 }
 
 /// What a restore or verification is doing.
@@ -110,7 +111,16 @@ impl ArchiveReader {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(2).enable_all().build();
         let runtime = runtime.map_err(RestoreError::Runtime)?;
-        Ok(ArchiveReader { bucket, runtime })
+        Ok(ArchiveReader {
+            bucket,
+            runtime,
+            checks_digests: true,
+        })
+    }
+
+    /// Makes replays continue where they differ from the uploader's state, for an archive whose uploader had diverged.
+    pub fn skip_digest_check(&mut self) {
+        self.checks_digests = false;
     }
 
     /// Returns the bucket.

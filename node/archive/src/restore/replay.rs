@@ -26,6 +26,7 @@ pub(super) struct Replay {
     /// The newest point that the state has passed.
     pub(super) point: Point,
     final_revision: i64,
+    checks_digests: bool,
     origin: SnapshotOrigin,
     reserve: DiskReserve,
     dir: PathBuf,
@@ -84,6 +85,7 @@ impl Replay {
             machine,
             point: base.name,
             final_revision: i64::MAX,
+            checks_digests: reader.checks_digests,
             origin: header.origin,
             reserve,
             dir: dir.to_owned(),
@@ -137,11 +139,11 @@ impl Replay {
             if reached.point.slot != mark.point.slot || self.machine.is_stopped() {
                 continue;
             }
-            if (reached.point, reached.digest) != (mark.point, mark.digest) {
+            if self.checks_digests && (reached.point, reached.digest) != (mark.point, mark.digest) {
                 let (url, slot) = (url.to_owned(), mark.point.slot);
                 return Err(RestoreError::Diverged { url, slot });
             }
-            self.point = mark.point;
+            self.point = reached.point;
         }
         self.apply_up_to(&segment.entries, last, url)
     }

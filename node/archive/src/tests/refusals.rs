@@ -135,6 +135,21 @@ fn an_unusable_object_is_avoided_if_others_have_its_slots() {
 }
 
 #[test]
+fn the_marks_of_a_diverged_uploader_are_ignored_only_on_request() {
+    let (mut keyspace, mut diverged) = (Keyspace::new(), Keyspace::new());
+    keyspace.write(&[put("a", "right")]);
+    keyspace.archive_base();
+    diverged.write(&[put("a", "wrong")]);
+    diverged.write(&[put("b", "1")]);
+    keyspace.write(&[put("b", "1")]);
+    let segment = keyspace.archive(2, 2);
+    fs::copy(diverged.archive(2, 2), &segment).unwrap();
+    assert_names(&keyspace.refusal(Target::Latest), &segment, "--skip-digest-check");
+    keyspace.reader.skip_digest_check();
+    assert_eq!(keyspace.content_at(Target::Latest), ["a=right", "b=1"]);
+}
+
+#[test]
 fn objects_of_another_history_are_refused() {
     let mut keyspace = Keyspace::new();
     let first_base = keyspace.archive_base();

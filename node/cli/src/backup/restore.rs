@@ -69,6 +69,10 @@ pub(super) struct RestoreArgs {
         "home", "regions", "all_nodes", "backup_url", "backup", "system", "accept", "bump_revision", "mark_compacted",
     ])]
     pub(super) to: Option<PathBuf>,
+    /// Restores the result of the archived log even if it differs from the state of the node that uploaded it. Use this
+    /// only if that node's replica had diverged
+    #[arg(long)]
+    skip_digest_check: bool,
     /// The directory for the rebuilt state [default: TMPDIR]
     #[arg(long, value_name = "DIR", conflicts_with = "to")]
     pub(super) work_dir: Option<PathBuf>,
@@ -91,7 +95,11 @@ impl RestoreArgs {
         let mut live = LiveCluster::fetch(&self.admin.nodes);
         self.add_purged_placement(&mut live)?;
         let reader = self.source.open(&live, self.name.as_deref())?;
-        let reader = self.point.add_previous(reader, &self.source, &live)?;
+        let mut reader = self.point.add_previous(reader, &self.source, &live)?;
+        if self.skip_digest_check {
+            eprintln!("warning: the restored data is not verified against the cluster's digests: check it before use");
+            reader.skip_digest_check();
+        }
         reader.bucket().wait_for_first_response();
         let Some(name) = &self.name else {
             return super::cluster::restore(self, &live, &reader);
