@@ -78,7 +78,7 @@ impl Archiver {
             self.uploader.entry_wait.is_some() || end < Some(Slot(self.source.replica.status().trimmed));
         let is_needed = self.backfill.is_some() || (is_leader && lacks_entries);
         let is_failing = self.failed_rounds > TOLERATED_FAILED_ROUNDS
-            || self.source.replica.status().is_quarantined()
+            || self.source.is_suspect()
             || self.base_problem().is_some()
             || self.role == ArchiverRole::Waiting;
         let demand = match (is_needed, is_failing) {

@@ -78,9 +78,14 @@ impl LogSource {
         Ok(())
     }
 
+    /// C14: returns whether this replica's entries, marks and state may be wrong, and so must not be archived.
+    pub(super) fn is_suspect(&self) -> bool {
+        self.replica.status().comparison.standing.is_suspect()
+    }
+
     /// C14: fails while this replica's state may be wrong.
     pub(super) fn check_not_suspect(&self) -> Result<(), ArchiverError> {
-        if self.replica.status().comparison.standing.is_suspect() {
+        if self.is_suspect() {
             return Err(ArchiverError::SuspectState);
         }
         Ok(())

@@ -79,8 +79,7 @@ impl Archiver {
     /// With `flush`, idle entries count as changes.
     pub(super) async fn upload(&mut self, flush: bool) -> Result<(), ArchiverError> {
         self.source.check_destination(&self.destination)?;
-        // C14: a replica that is only disputed continues with segments, whose entries do not come from its state.
-        if self.source.replica.status().is_quarantined() {
+        if self.source.is_suspect() {
             self.lagging_since.get_or_insert_with(Instant::now);
             return Err(ArchiverError::SuspectState);
         }

@@ -121,7 +121,7 @@ impl Archiver {
 
     /// Returns the history that the position describes, unless the cluster has left it or the marks may be wrong.
     async fn open_known_history(&self) -> Result<Option<History>, ArchiverError> {
-        let is_known = self.current_position().is_some() && !self.source.replica.status().is_quarantined();
+        let is_known = self.current_position().is_some() && !self.source.is_suspect();
         match self.source.history_id().filter(|_| is_known) {
             Some(id) => Ok(Some(History::new(self.destination.bucket().await?, id))),
             None => Ok(None),

@@ -22,8 +22,7 @@ impl LogSource {
         let Some(page) = request.page else {
             return RelayResponse::State(self.describe());
         };
-        // C14: the marks of a quarantined replica may be wrong.
-        if !self.is_member_inside(caller.0) || self.replica.status().is_quarantined() {
+        if !self.is_member_inside(caller.0) || self.is_suspect() {
             return RelayResponse::Unavailable;
         }
         let chunk = self.run_blocking(move |source| Ok(source.read_chunk(&id, page))).await;
