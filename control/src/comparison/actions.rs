@@ -1,10 +1,12 @@
 //! Decides when the rows are hashed, and when a replica replaces its state (C15).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::{Comparator, ComparisonView, Standing};
+use super::{Comparator, ComparisonView, Standing, StateId};
 use crate::mutant::{ControlMutant, mutated};
 
 const HASH_INTERVAL: Duration = Duration::from_secs(24 * 3600);
@@ -22,8 +24,14 @@ const LEADER_REPAIR_DELAY: Duration = Duration::from_secs(15);
 pub enum ComparisonAction {
     /// Propose the command that hashes the rows, if [`Comparator::claim_hash`] still allows it then.
     Hash,
-    /// Set this state aside, and continue with an empty one.
-    Repair(super::StateId),
+    /// Set a state aside, and replace it with a peer's snapshot.
+    Repair {
+        /// The diverged state.
+        state: StateId,
+        /// The journal must be trimmed up to this slot, because a wrong entry may be the cause. Both this replica and
+        /// the right ones have applied it.
+        trim_slot: u64,
+    },
 }
 
 /// Why an outvoted replica does not replace its state.
@@ -39,28 +47,39 @@ pub enum RepairBlocker {
     /// An upgrade is in progress.
     #[error("the replicas run different releases: finish the upgrade")]
     ReleasesDiffer,
-    /// No majority with equal rows responds.
-    #[error("it waits for a majority of replicas with equal rows")]
+    /// Neither a majority with equal rows responds, nor a trusted replica.
+    #[error("it waits for a majority of replicas with equal rows, or for a trusted replica")]
     NoMajority,
     /// Another replica goes first, or does not know yet that it is outvoted.
     #[error("it waits for another diverged replica")]
     OtherReplica,
 }
 
+/// The comparison that justifies a repair.
+struct RepairBasis {
+    slot: u64,
+    /// The replicas that were found to be wrong.
+    wrong: BTreeSet<NodeId>,
+}
+
 impl Comparator {
     /// Evaluates the reports, and returns what to do.
     pub fn step(&mut self, view: &ComparisonView) -> Option<ComparisonAction> {
         self.evaluate(view);
-        if self.record.state.is_outvoted {
+        if self.record.state.is_rejected() {
             let waited = view.now.saturating_sub(*self.outvoted_since.get_or_insert(view.now));
             let delay = if view.is_leader {
                 LEADER_REPAIR_DELAY
             } else {
                 REPAIR_DELAY
             };
-            self.blocker = self.find_blocker(view);
-            if self.blocker.is_none() && waited >= delay {
-                return Some(ComparisonAction::Repair(self.record.state.id));
+            let planned = self.plan_repair(view);
+            self.blocker = planned.err();
+            if let Ok(trim_slot) = planned
+                && waited >= delay
+            {
+                let state = self.record.state.id;
+                return Some(ComparisonAction::Repair { state, trim_slot });
             }
         } else {
             (self.outvoted_since, self.blocker) = (None, None);
@@ -108,23 +127,55 @@ impl Comparator {
         !view.peers.is_empty() && (is_old || is_unconfirmed || (is_missing && !self.do_releases_differ(view)))
     }
 
-    fn find_blocker(&self, view: &ComparisonView) -> Option<RepairBlocker> {
-        if view.disk_blocker.is_some() {
-            return view.disk_blocker;
+    /// Returns the slot up to which the journal is trimmed, if the repair may begin.
+    fn plan_repair(&self, view: &ComparisonView) -> Result<u64, RepairBlocker> {
+        if let Some(blocker) = view.disk_blocker {
+            return Err(blocker);
         }
-        if self.do_releases_differ(view) {
-            return Some(RepairBlocker::ReleasesDiffer);
-        }
-        let Some(rows) = self.tally_rows().filter(|rows| rows.is_lost()) else {
-            return Some(RepairBlocker::NoMajority);
-        };
+        let basis = self
+            .find_majority(view)
+            .or_else(|blocker| self.find_trusted_peer().ok_or(blocker))?;
         let must_wait = self.reports.iter().any(|(peer, report)| match report.standing {
             Standing::Repairing => true,
             Standing::Outvoted => *peer < self.node && !report.is_blocked,
             // Until it knows the result, a peer that is wrong too could send its snapshot.
-            _ => report.hashing.is_some() || rows.peers.get(peer).is_some_and(|value| Some(*value) != rows.majority),
+            _ => report.hashing.is_some() || basis.wrong.contains(peer),
         });
-        (must_wait && !mutated(ControlMutant::RepairsOverlap)).then_some(RepairBlocker::OtherReplica)
+        if must_wait && !mutated(ControlMutant::RepairsOverlap) {
+            return Err(RepairBlocker::OtherReplica);
+        }
+        if mutated(ControlMutant::RepairReplaysLog) {
+            return Ok(0);
+        }
+        // After a restart, the journal may not know yet that all compared slots are chosen.
+        Ok(basis.slot.min(self.applied()))
+    }
+
+    /// The mismatch is already decided, so entries that the majority has fetched since do not matter.
+    fn find_majority(&self, view: &ComparisonView) -> Result<RepairBasis, RepairBlocker> {
+        if self.do_releases_differ(view) {
+            return Err(RepairBlocker::ReleasesDiffer);
+        }
+        let rows = self
+            .tally_rows()
+            .filter(|rows| rows.is_in_minority() && self.record.state.is_outvoted);
+        let rows = rows.ok_or(RepairBlocker::NoMajority)?;
+        let wrong = rows.peers.iter().filter(|(_, value)| Some(**value) != rows.majority);
+        Ok(RepairBasis {
+            slot: rows.slot(),
+            wrong: wrong.map(|(peer, _)| *peer).collect(),
+        })
+    }
+
+    fn find_trusted_peer(&self) -> Option<RepairBasis> {
+        self.record.state.mismatches.iter().find_map(|(peer, mismatch)| {
+            let report = self.reports.get(peer).filter(|report| report.state == mismatch.state)?;
+            let can_supply = !report.standing.is_suspect() && report.applied() >= mismatch.slot;
+            (mismatch.is_overruled() && can_supply).then(|| RepairBasis {
+                slot: mismatch.slot,
+                wrong: report.decisions.keys().copied().collect(),
+            })
+        })
     }
 }
 

@@ -4,25 +4,35 @@ use std::collections::BTreeMap;
 
 use quorum::NodeId;
 
-use super::{Checksum, Comparator, ComparisonView, Mismatch, StateReport};
+use super::{Checksum, Comparator, ComparisonView, Mismatch, Standing, StateReport};
 use crate::mutant::{ControlMutant, mutated};
 
 /// The checksums that replicas have reported for one slot.
 pub(super) struct Tally {
     own: Checksum,
     pub(super) peers: BTreeMap<NodeId, u64>,
-    /// The value of a majority of all replicas, among which no unconfirmed copy counts.
+    /// The value of a majority of all replicas, among which no unconfirmed snapshot counts.
     pub(super) majority: Option<u64>,
+    /// Whether that is still a majority if replicas that may share a fetched entry count only once (C16).
+    is_decisive: bool,
     is_unanimous: bool,
 }
 
 impl Tally {
-    pub(super) fn is_lost(&self) -> bool {
+    pub(super) fn slot(&self) -> u64 {
+        self.own.slot
+    }
+
+    pub(super) fn is_in_minority(&self) -> bool {
         self.majority.is_some_and(|value| value != self.own.value)
     }
 
+    fn is_lost(&self) -> bool {
+        self.is_decisive && self.is_in_minority()
+    }
+
     fn is_won(&self) -> bool {
-        self.majority == Some(self.own.value)
+        self.is_decisive && self.majority == Some(self.own.value)
     }
 
     pub(super) fn matches(&self, peer: NodeId) -> bool {
@@ -37,10 +47,17 @@ impl Comparator {
         self.reports.retain(|peer, _| view.peers.contains(peer));
         let learners = view.learners.iter().filter_map(|learner| self.reports.get(learner));
         self.empty_learners = learners.filter(|report| report.digests.is_empty()).count();
-        let known_mismatch = self.record.mismatch_slot;
+        let (known_mismatch, before, digests) = (self.record.mismatch_slot, self.standing(), self.list_digests());
+        for own in digests.iter().rev() {
+            let tally = self.tally(*own, |report| &report.digests);
+            if tally.is_unanimous || tally.is_won() {
+                self.confirm_fetched(own.slot, |peer| tally.matches(peer));
+            }
+        }
         let rows = self.tally_rows();
+        self.adopt_decisions(rows.as_ref());
         self.end_resolved_mismatches(rows.as_ref());
-        for own in self.digests.list() {
+        for own in digests {
             let tally = self.tally(own, |report| &report.digests);
             self.record_mismatches(&tally, view);
             // A peer that has stopped applying keeps matching at an old slot.
@@ -72,6 +89,19 @@ impl Comparator {
         if self.record.mismatch_slot > known_mismatch {
             self.record.mismatch_at = view.unix_seconds;
         }
+        self.distrust_backups_if_decided(before);
+    }
+
+    /// C14: the archive needs a new base as soon as the right state is known. The wrong one may never be repaired.
+    pub(super) fn distrust_backups_if_decided(&mut self, before: Standing) {
+        if before != Standing::Majority && self.standing() == Standing::Majority {
+            self.distrust_backups();
+        }
+    }
+
+    fn distrust_backups(&mut self) {
+        let first = self.applied().max(self.record.mismatch_slot + 1);
+        self.record.trusted_slot = self.record.trusted_slot.max(first);
     }
 
     /// Returns the tally for this replica's last hash.
@@ -88,12 +118,13 @@ impl Comparator {
 
     fn tally(&self, own: Checksum, checksums: impl Fn(&StateReport) -> &[Checksum]) -> Tally {
         let mut peers = BTreeMap::new();
-        let mut votes = BTreeMap::from([(own.value, usize::from(self.record.state.is_independent))]);
+        let own_vote = self.record.state.is_independent.then_some(self.node);
+        let mut votes = BTreeMap::from([(own.value, Vec::from_iter(own_vote))]);
         for (peer, report) in self.reports.iter().filter(|(peer, _)| self.peers.contains(peer)) {
             if let Some(checksum) = checksums(report).iter().find(|checksum| checksum.slot == own.slot) {
                 peers.insert(*peer, checksum.value);
                 let counts = report.is_independent || mutated(ControlMutant::CopyOutvotes);
-                *votes.entry(checksum.value).or_default() += usize::from(counts);
+                votes.entry(checksum.value).or_default().extend(counts.then_some(*peer));
             }
         }
         let replicas = 1 + if mutated(ControlMutant::RespondersOutvote) {
@@ -101,12 +132,12 @@ impl Comparator {
         } else {
             self.peers.len() - self.empty_learners
         };
+        let majority = votes.iter().find(|(_, voters)| 2 * voters.len() > replicas);
         Tally {
             own,
             is_unanimous: votes.len() == 1 && peers.len() == self.peers.len(),
-            majority: votes
-                .into_iter()
-                .find_map(|(value, count)| (2 * count > replicas).then_some(value)),
+            majority: majority.map(|(value, _)| *value),
+            is_decisive: majority.is_some_and(|(_, voters)| 2 * self.count_independent(voters, own.slot) > replicas),
             peers,
         }
     }
@@ -115,11 +146,7 @@ impl Comparator {
         // During an upgrade, the majority only shows which release is more common.
         self.record.state.is_outvoted |= tally.is_lost() && !self.do_releases_differ(view);
         for peer in tally.peers.keys().filter(|peer| !tally.matches(**peer)) {
-            let found = Mismatch {
-                state: self.reports[peer].state,
-                slot: tally.own.slot,
-                is_decided: false,
-            };
+            let found = Mismatch::new(self.reports[peer].state, tally.own.slot);
             let mismatch = self.record.state.mismatches.entry(*peer).or_insert(found);
             mismatch.is_decided = (mismatch.is_decided || tally.is_won()) && !tally.is_lost();
             self.record.mismatch_slot = self.record.mismatch_slot.max(mismatch.slot);
@@ -127,7 +154,6 @@ impl Comparator {
     }
 
     fn end_resolved_mismatches(&mut self, rows: Option<&Tally>) {
-        let applied = self.applied();
         let own = &mut self.record.state;
         let before = own.mismatches.len();
         own.mismatches.retain(|peer, mismatch| {
@@ -137,14 +163,14 @@ impl Comparator {
                 .is_some_and(|report| report.state != mismatch.state);
             let is_refuted = rows.is_some_and(|rows| rows.own.slot >= mismatch.slot && rows.matches(*peer));
             // An outvoted state does not become right when the replicas that outvoted it are gone.
-            !is_refuted && (own.is_outvoted || (self.peers.contains(peer) && !is_replaced))
+            !is_refuted && (own.is_outvoted || mismatch.is_overruled() || (self.peers.contains(peer) && !is_replaced))
         });
         if rows.is_some_and(|rows| rows.is_unanimous && rows.own.slot > self.record.mismatch_slot) {
             own.mismatches.clear();
         }
         own.is_outvoted &= !own.mismatches.is_empty();
         if own.mismatches.len() < before {
-            self.record.trusted_slot = self.record.trusted_slot.max(applied).max(self.record.mismatch_slot + 1);
+            self.distrust_backups();
         }
     }
 }

@@ -7,15 +7,19 @@
 //! |---|---|
 //! | `report` | what replicas tell each other |
 //! | `evaluation` | which states differ, and which of them a majority supports (C13) |
+//! | `provenance` | which replicas may share an error, because one has fetched entries from another (C16) |
+//! | `trust` | how an administrator decides a mismatch (C17) |
 //! | `actions` | when rows are hashed, and when a state is replaced (C15) |
 //! | `status` | the result, and what a suspect replica must not do (C14) |
 
 mod actions;
 mod evaluation;
+mod provenance;
 mod report;
 mod status;
 #[cfg(test)]
 mod tests;
+mod trust;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,9 +28,11 @@ use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 
 pub use actions::{ComparisonAction, RepairBlocker};
+use provenance::FetchedEntries;
 use report::RecentDigests;
 pub use report::{Checksum, StateId, StateReport};
 pub use status::{ComparisonStatus, Standing};
+pub use trust::TrustError;
 
 /// What a node knows about one log.
 #[derive(Clone, Debug, Default)]
@@ -64,6 +70,8 @@ pub struct ComparisonRecord {
     trusted_slot: u64,
     /// The slot that the replacement of a diverged state must reach; 0 once it has.
     repair_slot: u64,
+    /// These entries are in the journal, which outlasts the state.
+    fetched: Option<FetchedEntries>,
 }
 
 /// The part of the record that ends with its state.
@@ -80,6 +88,13 @@ struct StateRecord {
     mismatches: BTreeMap<NodeId, Mismatch>,
 }
 
+impl StateRecord {
+    /// Returns whether a majority or an administrator has decided against this state.
+    fn is_rejected(&self) -> bool {
+        self.is_outvoted || self.mismatches.values().any(Mismatch::is_overruled)
+    }
+}
+
 /// A peer's state that differs from this replica's. It lasts until either is replaced, or a later hash matches.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Mismatch {
@@ -87,6 +102,23 @@ struct Mismatch {
     slot: u64,
     /// Whether a majority has agreed with this replica where the peer did not.
     is_decided: bool,
+    /// The generations of an administrator's last decisions for this replica and for the peer; 0 if there is none.
+    #[serde(default)]
+    own_generation: u32,
+    #[serde(default)]
+    peer_generation: u32,
+}
+
+impl Mismatch {
+    fn new(state: StateId, slot: u64) -> Mismatch {
+        Mismatch {
+            state,
+            slot,
+            is_decided: false,
+            own_generation: 0,
+            peer_generation: 0,
+        }
+    }
 }
 
 /// A state that a replica has opened.
@@ -164,7 +196,7 @@ impl Comparator {
             if !self.record.state.mismatches.is_empty() {
                 self.record.trusted_slot = self.record.trusted_slot.max(last_slot + 1);
             }
-            if self.record.state.is_outvoted {
+            if self.record.state.is_rejected() {
                 self.record.repair_slot = last_slot;
             }
             self.record.state = StateRecord {

@@ -1,12 +1,20 @@
 //! What replicas tell each other about their states. Nodes of different releases exchange it as JSON.
 
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
 use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::provenance::FetchedEntries;
+use super::trust::TrustDecision;
 use super::{Comparator, RepairBlocker, Standing};
 
 /// The number of powers of four whose last multiples have their digests kept.
 const DIGEST_LEVELS: usize = 10;
+/// The number of newest slots whose digests are all kept. It exceeds the no-ops of a new leader (L13).
+const DIGEST_HISTORY: usize = 512;
+/// The maximum number of digests that a report has in order to confirm fetched entries.
+const MAX_EXTRA_DIGESTS: usize = 4;
 
 /// Tells a node's state from those that it has replaced.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,21 +32,36 @@ pub struct Checksum {
 /// The digests at the last multiples of 1, 4, 16 and so on. Two replicas have one of these slots in common, which is
 /// the more recent the less they are apart.
 #[derive(Clone, Debug, Default)]
-pub(super) struct RecentDigests([Checksum; DIGEST_LEVELS]);
+pub(super) struct RecentDigests {
+    levels: [Checksum; DIGEST_LEVELS],
+    /// The digests of consecutive slots, newest first.
+    history: VecDeque<u64>,
+}
 
 impl RecentDigests {
     pub(super) fn push(&mut self, digest: Checksum) {
+        if digest.slot != self.newest().slot + 1 {
+            self.history.clear();
+        }
         let levels = digest.slot.trailing_zeros() as usize / 2 + 1;
-        self.0[..levels.min(DIGEST_LEVELS)].fill(digest);
+        self.levels[..levels.min(DIGEST_LEVELS)].fill(digest);
+        self.history.truncate(DIGEST_HISTORY - 1);
+        self.history.push_front(digest.value);
     }
 
     pub(super) fn newest(&self) -> Checksum {
-        self.0[0]
+        self.levels[0]
     }
 
-    /// Returns the digests, newest first.
-    pub(super) fn list(&self) -> Vec<Checksum> {
-        let mut digests = Vec::from_iter(self.0.into_iter().filter(|digest| digest.slot > 0));
+    /// Returns the digests of the levels, and of the `wanted` slots that are still known, newest first.
+    fn list(&self, wanted: &BTreeSet<u64>) -> Vec<Checksum> {
+        let extra = wanted.iter().filter_map(|&slot| {
+            let age = usize::try_from(self.newest().slot.checked_sub(slot)?).ok()?;
+            self.history.get(age).map(|&value| Checksum { slot, value })
+        });
+        let all = self.levels.into_iter().chain(extra.take(MAX_EXTRA_DIGESTS));
+        let mut digests = Vec::from_iter(all.filter(|digest| digest.slot > 0));
+        digests.sort_by_key(|digest| std::cmp::Reverse(digest.slot));
         digests.dedup();
         digests
     }
@@ -61,9 +84,25 @@ pub struct StateReport {
     pub(super) is_blocked: bool,
     pub(super) mismatch_slot: u64,
     pub(super) trusted_slot: u64,
+    pub(super) fetched: Option<FetchedEntries>,
+    /// The peers against which an administrator has decided for this replica.
+    pub(super) decisions: BTreeMap<NodeId, TrustDecision>,
+}
+
+impl StateReport {
+    pub(super) fn applied(&self) -> u64 {
+        self.digests.first().map_or(0, |digest| digest.slot)
+    }
 }
 
 impl Comparator {
+    /// Returns the digests to compare. Those right after fetched entries confirm them despite a later mismatch.
+    pub(super) fn list_digests(&self) -> Vec<Checksum> {
+        let of_peers = self.reports.values().filter_map(|report| report.fetched.as_ref());
+        let wanted = of_peers.chain(&self.record.fetched).map(|fetched| fetched.last);
+        self.digests.list(&wanted.collect())
+    }
+
     /// Returns the report for the peers.
     #[must_use]
     pub fn report(&self) -> StateReport {
@@ -71,7 +110,7 @@ impl Comparator {
         StateReport {
             state: own.id,
             release: own.release.clone(),
-            digests: self.digests.list(),
+            digests: self.list_digests(),
             rows: own.rows,
             hashing: self.hashing,
             is_independent: own.is_independent,
@@ -82,6 +121,8 @@ impl Comparator {
             ),
             mismatch_slot: self.record.mismatch_slot,
             trusted_slot: self.record.trusted_slot,
+            fetched: self.record.fetched.clone(),
+            decisions: self.list_decisions(),
         }
     }
 

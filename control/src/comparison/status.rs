@@ -13,24 +13,24 @@ pub enum Standing {
     /// No peer is known to differ.
     #[default]
     Consistent,
-    /// Some peers differ, and a majority agrees with this replica.
+    /// Some peers differ, and a majority agrees with this replica, or an administrator trusts it.
     Majority,
     /// Some peers differ, and it is not decided who is right.
     Disputed,
-    /// A majority contradicts this replica.
+    /// A majority, or a replica that an administrator trusts, contradicts this replica.
     Outvoted,
     /// The replica has set its state aside, and has not caught up yet.
     Repairing,
 }
 
 impl Standing {
-    /// C14: returns whether the replica must send no snapshot, and upload no base to the archive.
+    /// C14: returns whether the replica must send no snapshot, and archive nothing.
     #[must_use]
     pub fn is_suspect(self) -> bool {
         self.is_quarantined() || (self == Standing::Disputed && !mutated(ControlMutant::DisputedStateCopied))
     }
 
-    /// Returns whether the replica must also serve no clients or backups, and archive nothing.
+    /// Returns whether the replica must also serve no clients or backups.
     #[must_use]
     pub fn is_quarantined(self) -> bool {
         matches!(self, Standing::Outvoted | Standing::Repairing)
@@ -45,6 +45,8 @@ pub struct ComparisonStatus {
     pub standing: Standing,
     /// The peers whose states differ from this replica's.
     pub differing: Vec<NodeId>,
+    /// Those of them against which an administrator has decided.
+    pub overruled: Vec<NodeId>,
     /// The peers that are replacing a diverged state.
     pub repairing: Vec<NodeId>,
     /// Why this replica is not repaired although it is outvoted.
@@ -76,13 +78,17 @@ impl Comparator {
     #[must_use]
     pub fn standing(&self) -> Standing {
         let own = &self.record.state;
-        if own.is_outvoted {
+        if own.is_rejected() {
             Standing::Outvoted
         } else if self.record.repair_slot > 0 {
             Standing::Repairing
         } else if own.mismatches.is_empty() {
             Standing::Consistent
-        } else if own.mismatches.values().all(|mismatch| mismatch.is_decided) {
+        } else if own
+            .mismatches
+            .values()
+            .all(|mismatch| mismatch.is_decided || mismatch.is_trusted())
+        {
             Standing::Majority
         } else {
             Standing::Disputed
@@ -94,9 +100,15 @@ impl Comparator {
     pub fn status(&self) -> ComparisonStatus {
         let (record, rows) = (&self.record, self.tally_rows());
         let select = |holds: &dyn Fn(&NodeId) -> bool| self.peers.iter().copied().filter(holds).collect();
+        let overruled = record
+            .state
+            .mismatches
+            .iter()
+            .filter(|(_, mismatch)| mismatch.is_trusted());
         ComparisonStatus {
             standing: self.standing(),
             differing: record.state.mismatches.keys().copied().collect(),
+            overruled: overruled.map(|(peer, _)| *peer).collect(),
             repairing: select(&|peer| {
                 self.reports
                     .get(peer)

@@ -1,5 +1,7 @@
 //! Replicas compare their states, and a majority repairs the one that has diverged.
 
+mod disputes;
+
 use std::path::Path;
 
 use control::comparison::{RepairBlocker, Standing};
@@ -122,7 +124,7 @@ async fn a_diverged_leader_is_repaired_once_and_the_archive_gets_a_new_base() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_keyspace_is_repaired_but_a_tie_in_a_placed_one_is_only_reported() {
+async fn a_keyspace_is_repaired_but_a_tie_in_a_placed_one_needs_an_administrator() {
     let mut cluster = Cluster::prepare_in_regions(&["ap", "eu", "us"], "majority");
     cluster.bootstrap().await;
     let create = "keyspace create --home eu --system majority --accept-risk one-zone --accept-risk one-node-stops";
@@ -151,11 +153,13 @@ async fn a_keyspace_is_repaired_but_a_tie_in_a_placed_one_is_only_reported() {
     };
     cluster.until("the verdict shows the tie", is_reported).await;
 
-    cluster.members[2].stop();
-    let directory = cluster.members[2].data().join("keyspaces/2");
-    std::fs::rename(directory.join("state"), directory.join("state.diverged")).expect("a state");
-    cluster.members[2].start(false);
+    let refusal = run_failing(&cluster, &words("keyspace compare placed --trust n1")).await;
+    assert!(refusal.contains("n1 is not a member of placed"), "{refusal}");
+    let trust = words("keyspace compare placed --trust n2");
+    run_until(&cluster, &trust, "will replace that of node 3").await;
     run_until(&cluster, &placed, EQUAL).await;
+    assert_eq!(has_evidence(&cluster, "keyspaces/2"), [false, false, true]);
+    run_until(&cluster, &trust, "nothing was changed").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use client::admin::calls;
 use client::survey::admin::in_keyspace;
@@ -24,13 +24,18 @@ Every replica hashes its keys, leases, users and settings at the same slot of th
 The cluster also does this once a day. A replica that a majority contradicts is repaired automatically. The endpoints \
 must include a replica of each keyspace.
 
-With -o json, each keyspace is one line of JSON, whose step is `equal`, `diverged` or `incomplete`.
+If replicas differ and no majority decides, --trust names the right one. That needs no quorum, only that node. The \
+replicas that are known to differ from it are then repaired in the background, or when they return.
+
+With -o json, each keyspace is one line of JSON, whose step is `equal`, `diverged`, `incomplete` or `trusted`.
 
 Examples:
   synod keyspace compare
   synod keyspace compare orders default
+  synod keyspace compare orders --trust n1
 
-Exit codes: 0 all replicas are equal; 1 some differ, or were not compared; 2 invalid usage.")]
+Exit codes: 0 all replicas are equal, or --trust was accepted; 1 some differ, or were not compared, or --trust \
+failed; 2 invalid usage.")]
 pub(super) struct CompareArgs {
     /// The keyspaces [default: all]
     #[arg(value_name = "NAME")]
@@ -38,6 +43,9 @@ pub(super) struct CompareArgs {
     /// How long to wait for the hashes of one keyspace
     #[arg(long, value_name = "DURATION", value_parser = settings::parse_duration, default_value = "1h")]
     wait: Duration,
+    /// Ends a dispute: the data of this node, by name or number, replaces that of the replicas that differ
+    #[arg(long, value_name = "NODE", requires = "names", conflicts_with = "wait")]
+    trust: Option<String>,
     #[command(flatten)]
     admin: AdminTarget,
 }
@@ -49,6 +57,9 @@ enum Outcome {
 
 impl CompareArgs {
     pub(super) fn run(&self) -> Result<()> {
+        if let Some(node) = &self.trust {
+            return self.names.iter().try_for_each(|name| self.trust_replica(name, node));
+        }
         let mut names = self.names.clone();
         if names.is_empty() {
             let all = self.admin.nodes().client().send(&calls::list_keyspaces())?;
@@ -84,6 +95,37 @@ impl CompareArgs {
             "the replicas of {} are not known to be equal: see docs/operating/replica-comparison.md",
             failed.join(", ")
         );
+        Ok(())
+    }
+
+    fn trust_replica(&self, name: &str, node: &str) -> Result<()> {
+        let nodes = self.admin.nodes();
+        let live = nodes.live(name)?;
+        let members = || live.newest().members().iter();
+        let member = members()
+            .find(|member| member.name == node)
+            .or_else(|| members().find(|member| node.parse() == Ok(member.node.0)))
+            .with_context(|| format!("{node} is not a member of {name}"))?;
+        let found = live.nodes.iter().find(|(_, status)| status.node == member.node.0);
+        let (endpoint, _) =
+            found.with_context(|| format!("{node} does not respond: pass its admin port with --endpoints"))?;
+        let status = nodes
+            .client()
+            .at(vec![endpoint.clone()])
+            .send(&calls::trust_replica(member.node.0))?;
+        let text = if status.overruled.is_empty() {
+            format!(
+                "{name}: no replica is known to differ from {}, so nothing was changed",
+                member.name
+            )
+        } else {
+            format!(
+                "{name}: {} is trusted, and its data will replace that of {}. `synod status` shows the progress",
+                member.name,
+                list_nodes(&status.overruled)
+            )
+        };
+        print_step_with("trusted", &text, json!({ "keyspace": name, "comparison": status }));
         Ok(())
     }
 
@@ -126,9 +168,12 @@ impl CompareArgs {
 fn describe_mismatch(status: &ComparisonStatus) -> String {
     let peers = list_nodes(&status.differing);
     let finding = match status.standing {
+        Standing::Majority if !status.overruled.is_empty() => format!("a trusted replica contradicts {peers}"),
         Standing::Majority => format!("a majority contradicts {peers}"),
         Standing::Outvoted => format!("the responding node is outvoted by {peers}"),
-        Standing::Disputed => format!("the responding node differs from {peers}, and no majority decides"),
+        Standing::Disputed => {
+            format!("the responding node differs from {peers}, and no majority decides (see --trust)")
+        }
         Standing::Consistent | Standing::Repairing => "`synod status` shows whether the repair has finished".to_owned(),
     };
     format!("REPLICAS DIFFER at slot {}: {finding}", status.mismatch_slot)

@@ -76,7 +76,7 @@ pub fn observe(
         is_copy: installed > Slot::ZERO,
     };
     comparison.comparator().on_open(resources.now(), opened);
-    *lock(&comparison.repair) = (state, false);
+    *lock(&comparison.repair) = (state, None);
     machine.set_observer(Arc::new(Hasher {
         comparison,
         resources,

@@ -1,12 +1,18 @@
 //! One log's part in the comparison of replicas. [`control::comparison`] decides, and the server exchanges the reports
 //! of all logs.
 
+mod catch_up;
 mod hasher;
 mod record_file;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use control::comparison::{Comparator, StateId};
+use base::failure::{FatalError, during};
+use control::comparison::{Comparator, StateId, TrustError};
+use paxos::Slot;
+use storage::Store;
+use storage::journal::Journal;
 use tokio::sync::watch;
 
 pub use hasher::{HashResources, observe};
@@ -18,8 +24,10 @@ pub struct LogComparison {
     comparator: Mutex<Comparator>,
     /// Stores the comparator's record.
     pub file: RecordFile,
-    /// The open state, and whether it must be set aside.
-    repair: Mutex<(StateId, bool)>,
+    /// The open state, and if it must be set aside, the slot up to which the journal is trimmed.
+    repair: Mutex<(StateId, Option<Slot>)>,
+    /// Whether a task is about to store the record.
+    is_save_queued: AtomicBool,
     /// The number of threads that hash the rows.
     hashers: watch::Sender<usize>,
 }
@@ -45,14 +53,58 @@ impl LogComparison {
     }
 
     /// Makes the driver exit so that `state` is set aside, unless a snapshot has replaced it.
-    pub fn request_repair(&self, state: StateId) {
-        let (open, is_requested) = &mut *lock(&self.repair);
-        *is_requested |= *open == state;
+    pub fn request_repair(&self, state: StateId, trim_slot: Slot) {
+        let (open, requested) = &mut *lock(&self.repair);
+        // An administrator may have trusted the state since the repair was decided.
+        if *open == state && self.comparator().standing().is_quarantined() {
+            *requested = Some(trim_slot);
+        }
+    }
+
+    /// Decides all known mismatches for this replica (C17). [`LogComparison::save`] must follow.
+    ///
+    /// # Errors
+    /// Fails if the state is known to be wrong, or is being replaced.
+    pub fn trust(&self) -> Result<(), TrustError> {
+        match *lock(&self.repair) {
+            (_, Some(_)) => Err(TrustError::Repairing),
+            (_, None) => self.comparator().trust(),
+        }
+    }
+
+    /// Stores the comparator's record durably. Blocks.
+    ///
+    /// # Errors
+    /// Returns the I/O error.
+    pub fn save(&self) -> std::io::Result<()> {
+        self.file.save(|| {
+            self.is_save_queued.store(false, Ordering::SeqCst);
+            self.comparator().record().clone()
+        })
+    }
+
+    /// C15: performs the requested repair on the closed state, so that only a snapshot can rebuild it. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the journal or the directory cannot be written.
+    pub fn discard_diverged_data(&self, journal: &Journal) -> Result<(), FatalError> {
+        let Some(slot) = lock(&self.repair).1 else {
+            return Ok(());
+        };
+        // C4: the record of a configuration must be durable before its slot is trimmed.
+        journal.wait_until_idle();
+        // The journal comes first, because a restart in between would otherwise replay it.
+        journal.trim_immediately(slot);
+        journal.wait_until_idle();
+        if journal.trimmed().map_err(during("cannot read the journal"))? < slot {
+            return Err(FatalError("cannot trim the journal of the diverged replica".to_owned()));
+        }
+        Store::set_diverged_state_aside(self.file.dir()).map_err(during("cannot move the diverged state aside"))
     }
 
     /// Returns whether the open state is about to be set aside, or is being set aside.
     pub fn is_repair_requested(&self) -> bool {
-        lock(&self.repair).1
+        lock(&self.repair).1.is_some()
     }
 
     /// Waits until this node computes no hash of the log.

@@ -20,12 +20,14 @@ struct Content {
     record: ComparisonRecord,
 }
 
-/// The stored record of one log. It has a single writer.
+/// The stored record of one log.
 #[derive(Default)]
 pub struct RecordFile {
     dir: PathBuf,
     log: u64,
     saved: Mutex<ComparisonRecord>,
+    /// Is held during a write, so that an older record cannot replace a newer one.
+    writing: Mutex<()>,
 }
 
 impl RecordFile {
@@ -43,7 +45,16 @@ impl RecordFile {
             .map(|content| content.record)
             .unwrap_or_default();
         let (dir, saved) = (dir.to_owned(), Mutex::new(record.clone()));
-        Ok((RecordFile { dir, log, saved }, record))
+        let writing = Mutex::default();
+        Ok((
+            RecordFile {
+                dir,
+                log,
+                saved,
+                writing,
+            },
+            record,
+        ))
     }
 
     /// Returns the log's directory.
@@ -58,11 +69,10 @@ impl RecordFile {
         *lock(&self.saved) == *record
     }
 
-    /// Replaces the record durably. Blocks.
-    ///
-    /// # Errors
-    /// Returns the I/O error.
-    pub fn save(&self, record: ComparisonRecord) -> io::Result<()> {
+    /// Replaces the record durably with the result of `read`. Blocks.
+    pub(super) fn save(&self, read: impl FnOnce() -> ComparisonRecord) -> io::Result<()> {
+        let _writing = lock(&self.writing);
+        let record = read();
         let content = Content { log: self.log, record };
         settings::join::write_atomically(&self.dir, FILE_NAME, &serde_json::to_string(&content)?)?;
         *lock(&self.saved) = content.record;

@@ -17,8 +17,8 @@ use crate::directory::AdminState;
 
 /// The timeout for a call, which takes about three round trips.
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);
-/// A report has less than 1.5 KiB, so this keeps a response below the limit of a call.
-const LOGS_PER_CALL: usize = 500;
+/// A report has about 1 KiB, and up to 8 KiB during a dispute, so this keeps a response below the limit of a call.
+const LOGS_PER_CALL: usize = 125;
 
 /// Returns this node's reports on the logs with these IDs.
 pub(crate) fn collect_reports(default: &Arc<AdminState>, logs: &BTreeSet<u64>) -> BTreeMap<u64, StateReport> {

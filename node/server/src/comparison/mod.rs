@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use control::comparison::ComparisonAction;
 use engine::comparison::HashResources;
+use paxos::Slot;
 use settings::keyspace::DEFAULT;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -74,7 +75,9 @@ async fn step_all(replicas: Vec<LocalReplica>, resources: &HashResources) -> (Ve
         has_changed |= is_new;
         match action {
             Some(ComparisonAction::Hash) => due.push(replica),
-            Some(ComparisonAction::Repair(state)) => replica.comparison.request_repair(state),
+            Some(ComparisonAction::Repair { state, trim_slot }) => {
+                replica.comparison.request_repair(state, Slot(trim_slot))
+            }
             None => {}
         }
         tokio::task::coop::consume_budget().await;

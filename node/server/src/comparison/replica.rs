@@ -63,7 +63,7 @@ impl LocalReplica {
         }
         if !self.comparison.file.contains(&record) {
             let comparison = self.comparison.clone();
-            if let Ok(Err(error)) = spawn_blocking(move || comparison.file.save(record)).await {
+            if let Ok(Err(error)) = spawn_blocking(move || comparison.save()).await {
                 warn!(keyspace = self.keyspace, %error, "failed to store the result of the comparison, will retry");
                 return (None, has_changed);
             }

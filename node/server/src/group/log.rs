@@ -100,8 +100,7 @@ impl OpenLog {
             let watches = run.shut_down(|| self.handles.current_state.withdraw()).await?;
             if reason == ExitReason::Repair {
                 self.handles.backup.discard_samples();
-                block_in_place(|| Store::set_diverged_state_aside(&self.settings.data_dir))
-                    .map_err(during("cannot move the diverged state aside"))?;
+                block_in_place(|| self.handles.comparison.discard_diverged_data(&self.journal))?;
             }
             let threads = tokio::select! {
                 biased;

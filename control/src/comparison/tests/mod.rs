@@ -1,5 +1,8 @@
 //! Runs the comparators of a log whose states are numbers. The right state is 0.
 
+mod provenance;
+mod trust;
+
 use test_common::random::{Random, RandomStream};
 
 use super::Standing::{Consistent, Disputed, Majority, Outvoted, Repairing};
@@ -18,6 +21,7 @@ struct Replica {
     is_down: bool,
     is_empty: bool,
     repairs: u32,
+    trimmed: u64,
 }
 
 #[derive(Default)]
@@ -83,6 +87,14 @@ impl Log {
         }
     }
 
+    /// Appends an entry that `to` fetches from `from`, and that is the cause of any error of `from`.
+    fn fetch(&mut self, from: usize, to: usize) {
+        let (slot, digest, receiver) = (self.slot + 1, self.replicas[from].digest, &mut self.replicas[to]);
+        receiver.comparator.on_fetched(NodeId(from as u64), slot, slot);
+        receiver.digest = receiver.digest.max(digest);
+        self.append(false);
+    }
+
     fn append(&mut self, is_hash: bool) {
         self.slot += 1;
         self.hashes += u32::from(is_hash);
@@ -132,7 +144,8 @@ impl Log {
                 assert!(replica.comparator.claim_hash(&view));
                 self.append(true);
             }
-            Some(ComparisonAction::Repair(_)) => {
+            Some(ComparisonAction::Repair { trim_slot, .. }) => {
+                replica.trimmed = trim_slot;
                 (replica.id, replica.repairs, replica.is_empty) = (replica.id + 1, replica.repairs + 1, true);
                 self.open(index, false);
             }
@@ -242,7 +255,7 @@ fn a_tie_is_only_reported_and_outlasts_restarts_and_outages() {
     log.restart(0);
     log.append(true);
     assert_eq!(log.run(), [Disputed; 2]);
-    // The administrator removes the wrong state.
+    // The wrong state is lost.
     (log.replicas[1].is_down, log.replicas[1].is_empty, log.replicas[1].id) = (false, true, 2);
     log.restart(1);
     assert_eq!(log.run(), [Consistent; 2]);
