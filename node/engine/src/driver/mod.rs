@@ -240,7 +240,10 @@ impl Driver {
                     Signal::PortClosed(peer) => closed_port = Some(peer),
                     Signal::PeriodicTasksDue => {
                         self.run_periodic_tasks();
-                        if self.publisher.comparison.is_repair_requested() {
+                        // C4: a repair trims the journal, which lacks the newest configuration while the disk is full.
+                        let is_full =
+                            self.publisher.core_space == DiskSpace::Exhausted || self.disk_on_reserve().is_some();
+                        if self.publisher.comparison.is_repair_requested() && !is_full {
                             return Ok(ExitReason::Repair);
                         }
                     }
@@ -389,6 +392,7 @@ impl Driver {
                 continue;
             }
             match frames::decode(inbound.from, frame) {
+                Ok(envelope) if !self.publisher.comparison.admit(&envelope) => {}
                 Ok(envelope) => {
                     if full_disk.is_some() && !self.update_pause(full_disk) {
                         self.reserve_usage.record_message(&envelope.message);
