@@ -33,6 +33,14 @@ paxos::mutants! {
     DisputedStateCopied = "disputed-state-copied", "C14";
     /// Several replicas set their states aside at the same time.
     RepairsOverlap = "repairs-overlap", "C15";
+    /// An outvoted replica sends log entries that the right replicas have too.
+    OutvotedLogServed = "outvoted-log-served", "C14";
+    /// A repair rebuilds the state from the replica's own journal.
+    RepairReplaysLog = "repair-replays-log", "C15";
+    /// A replica counts towards a majority together with the peer whose entries it has fetched.
+    FetchedLogOutvotes = "fetched-log-outvotes", "C16";
+    /// An administrator's decision against one state also applies to the state that replaces it.
+    TrustOutlivesState = "trust-outlives-state", "C17";
     /// The leader renews a lease for a node that has authorized the renewal with outdated users.
     StaleUsersAccepted = "stale-users-accepted", "U3";
     /// A node creates a replica although it lacks the keyspace's client CA.

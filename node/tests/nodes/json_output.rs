@@ -43,6 +43,7 @@ const CASES: &str = "\
 0 /quorum_system    keyspace goal default
 0 /text             keyspace reads default
 1 /risks            keyspace compare missing
+0 /step             keyspace compare default --trust n1
 1 /risks            keyspace limit missing --none
 1 /risks            keyspace client-ca missing --own
 1 /risks            keyspace delete missing

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use admin_api::comparison::{self, ComparisonStarted};
+use admin_api::comparison::{self, ComparisonStarted, TrustRequest};
 use admin_api::import::{self, ImportInfo, StepRequest, StepResponse};
 use admin_api::keyspaces::{self, KeyspaceRequest};
 use admin_api::leadership::{self, LeaderMoved, MoveLeaderRequest};
@@ -66,6 +66,14 @@ pub fn reconfigure(request: &ChangeRequest) -> Call<ChangeResponse> {
 /// Makes a keyspace's replicas hash their rows. A repetition joins a running comparison.
 pub fn start_comparison() -> Call<ComparisonStarted> {
     Call::new("POST", comparison::PATH, EachEndpoint, "the comparison of replicas")
+        .with_scope(Scope::Keyspace)
+        .with_timeout(KEYSPACE_TIMEOUT)
+}
+
+/// Decides a keyspace's mismatches for the replica on `node`, which must receive the call.
+pub fn trust_replica(node: u64) -> Call<ComparisonStatus> {
+    Call::new("POST", comparison::TRUST_PATH, EachEndpoint, "--trust")
+        .with_body(&TrustRequest { node })
         .with_scope(Scope::Keyspace)
         .with_timeout(KEYSPACE_TIMEOUT)
 }

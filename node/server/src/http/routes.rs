@@ -76,6 +76,7 @@ pub const ROUTES: &[Route] = &[
 
     route(Admin, "POST", &["/v1/reconfigure"], "configuration.change", KeyspaceOrDryRun(reconfigure::inspect)),
     route(Admin, "POST", &["/v1/keyspaces"], "keyspace.change", ClusterOrDryRun(keyspaces::inspect)),
+    route(Admin, "POST", &["/v1/comparison/trust"], "keyspace.trust", Keyspace),
     route(Admin, "POST", &["/v1/migration", "/v1/copy"], "import.step", Keyspace),
     route(Admin, "POST", &["/v1/migration/page", "/v1/copy/page"], "import.compare", Query),
     route(Admin, "POST", &["/v1/migration/rollback", "/v1/copy/back"], "migration.rollback", Keyspace),
