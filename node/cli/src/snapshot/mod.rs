@@ -34,7 +34,7 @@ use crate::restore::RevisionBump;
 Examples:
   synod snapshot save monday.snap --endpoints 10.1.0.1:2379,10.2.0.1:2379
   synod snapshot save --into /backups --keep 14 && synod snapshot status /backups
-  synod snapshot save --all-keyspaces --into /backups --keep 14 --endpoints 127.0.0.1:7480
+  synod snapshot save --all-keyspaces --require-all --into /backups --keep 14 --endpoints 127.0.0.1:7480
   ETCDCTL_USER=backup:secret synod snapshot save monday.snap
   synod snapshot save s3://backups/monday.snap
   synod snapshot save monday.snap --recipients-file backup.pub
@@ -46,7 +46,7 @@ Examples:
   synod snapshot convert etcd.db orders.snap
   synod snapshot convert monday.snap monday.db --to etcd
 
---all-keyspaces skips, with a warning, the keyspaces that are placed outside the regions of all endpoints.
+Without --require-all, --all-keyspaces only warns of keyspaces that are placed outside the regions of all endpoints.
 
 Files and directories may be s3://, gs://, az:// or file:// URLs. The backup then passes through TMPDIR, as does the plaintext of an \
 encrypted backup that is read.

@@ -48,6 +48,9 @@ pub(super) struct SaveArgs {
     /// Saves every keyspace that has a replica at one of the endpoints into DIR/NAME, through the admin port
     #[arg(long, requires = "into")]
     all_keyspaces: bool,
+    /// With --all-keyspaces: exits with 1 if a placed keyspace has no replica at the endpoints, after saving the others
+    #[arg(long, requires = "all_keyspaces", conflicts_with_all = ["file", "keyspace"])]
+    require_all: bool,
     /// Saves this keyspace, through the admin port
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,
@@ -190,7 +193,7 @@ impl SaveArgs {
         save(DEFAULT);
         let (keyspaces, responding) = self.other_keyspaces()?;
         let (remote, local): (Vec<_>, Vec<_>) = keyspaces.into_values().partition(|keyspace| keyspace.remote);
-        let may_skip = remote.is_empty() || self.has_reached_all_regions(&responding);
+        let may_skip = remote.is_empty() || (!self.require_all && self.has_reached_all_regions(&responding));
         for keyspace in local {
             save(&keyspace.name);
         }
@@ -200,7 +203,7 @@ impl SaveArgs {
                 keyspace.name,
                 describe_regions(regions_of(&keyspace))
             );
-            // A keyspace outside the regions of all endpoints is no failure, because each region has its own job.
+            // By default a keyspace outside the endpoints' regions is no failure: each region may have its own job.
             if !may_skip {
                 failed.push(keyspace.name);
             }

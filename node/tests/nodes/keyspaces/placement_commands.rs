@@ -126,6 +126,14 @@ async fn commands_at_a_node_outside_the_regions_work_or_name_the_next_step() {
         "{warning}"
     );
     assert!(!cluster.directory.path().join("saved/orders").exists());
+    let require_all = |dir: &str, endpoints: &str| {
+        std::fs::create_dir(cluster.directory.path().join(dir)).expect("a directory");
+        format!("snapshot save --all-keyspaces --require-all --into {dir} {endpoints}")
+    };
+    refused(&cluster, &require_all("partial", &outside), "not saved: orders").await;
+    run(&cluster, "snapshot status partial/default").await;
+    run(&cluster, &require_all("complete", &outside_first)).await;
+    run(&cluster, "snapshot status complete/orders").await;
     run(
         &cluster,
         &format!("snapshot save --keyspace orders orders.snap {outside_first}"),
