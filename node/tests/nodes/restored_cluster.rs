@@ -4,7 +4,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use backup::Decoder;
+use backup::{Decoder, FORMAT_HEADER};
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{AuthenticateRequest, SnapshotRequest};
@@ -176,6 +176,7 @@ async fn no_token_can_be_signed_with_what_a_backup_holds() {
     // While authentication is enabled, only root may save a backup.
     let mut client = MaintenanceClient::new(old.members[0].connect().await);
     let mut request = Request::new(SnapshotRequest {});
+    request.metadata_mut().insert(FORMAT_HEADER, 1.into());
     request
         .metadata_mut()
         .insert("token", token.parse().expect("a token is ASCII"));

@@ -27,11 +27,13 @@ const FILE_FORMAT_VERSION: &str = "3.5.0";
 /// The approximate amount of memory used for sorting rows.
 const SORT_BUFFER_BYTES: usize = 16 << 20;
 
-/// Returns whether the client wants Synod's own snapshot format. Released versions of Synod's client do not request
-/// that format explicitly, so they are recognised by their user agent.
+/// The user agent of the first builds of `synod snapshot save` 0.1.0, which do not send [`FORMAT_HEADER`].
+const LEGACY_CLIENT_AGENT: &str = "tonic/0.14.9";
+
+/// Returns whether the client wants Synod's own snapshot format.
 pub(crate) fn wants_native_format(metadata: &MetadataMap) -> bool {
-    let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
-    metadata.contains_key(FORMAT_HEADER) || agent.is_some_and(|agent| agent.starts_with("tonic/"))
+    let agent = metadata.get("user-agent");
+    metadata.contains_key(FORMAT_HEADER) || agent.is_some_and(|agent| agent == LEGACY_CLIENT_AGENT)
 }
 
 impl Api {
@@ -150,5 +152,27 @@ impl Write for BlobWriter<'_> {
         }
         let blob = self.blob.split().freeze();
         self.send(blob)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_synod_clients_get_the_native_format() {
+        for (agent, is_native) in [
+            ("tonic/0.14.9", true),
+            ("tonic/0.14.11", false),
+            ("tonic/0.12.3", false),
+            ("my-backup tonic/0.14.9", false),
+            ("grpc-go/1.59.0", false),
+        ] {
+            let mut metadata = MetadataMap::new();
+            metadata.insert("user-agent", agent.parse().unwrap());
+            assert_eq!(wants_native_format(&metadata), is_native, "{agent}");
+            metadata.insert(FORMAT_HEADER, "1".parse().unwrap());
+            assert!(wants_native_format(&metadata), "{agent}");
+        }
     }
 }

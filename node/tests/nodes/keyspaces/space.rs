@@ -361,8 +361,10 @@ async fn a_full_disk_cancels_a_snapshot_download_whose_client_has_stopped_readin
     };
     let cluster = start(1, &disk, "").await;
     fill(&cluster, 0, 16).await;
+    let mut request = tonic::Request::new(SnapshotRequest {});
+    request.metadata_mut().insert(backup::FORMAT_HEADER, 1.into());
     let download = MaintenanceClient::new(cluster.members[0].channel())
-        .snapshot(SnapshotRequest {})
+        .snapshot(request)
         .await;
     let mut download = download.expect("a snapshot").into_inner();
     leave_free(&mut disk, RESERVE_BYTES - (1 << 20));
