@@ -14,7 +14,7 @@ use super::error::ArchiverError;
 use super::mutant::{ArchiverMutant, mutated};
 use super::position::Position;
 use super::retention::{self, Listing, purged};
-use super::scrub::{ScrubObject, ScrubOutcome, ScrubPass, Scrubber};
+use super::scrub::{ScrubCursor, ScrubObject, ScrubOutcome, ScrubPass, Scrubber};
 use super::task::{Archiver, ArchiverRole, JobResult};
 
 /// The number of objects that one request lists.
@@ -33,7 +33,7 @@ pub(super) struct CheckSchedule {
     changed: Option<Instant>,
     is_job_running: bool,
     is_scrub_running: bool,
-    scrub_cursor: Option<ScrubObject>,
+    scrub_cursor: ScrubCursor,
     /// The errors of the last listing, and of the last run for purged keyspaces.
     errors: (Option<String>, Option<String>),
     /// The number of purged keyspaces at the last run for their archives, and its time if some of them remain.
@@ -171,7 +171,8 @@ impl Archiver {
             return;
         }
         self.schedule.is_scrub_running = true;
-        let pass = ScrubPass::plan(objects, &mut self.schedule.scrub_cursor);
+        let ballot_round = self.source.replica.status().ballot_round;
+        let pass = ScrubPass::plan(objects, &mut self.schedule.scrub_cursor, ballot_round);
         let (source, destination) = (self.source.clone(), self.destination.clone());
         let scrubber = Scrubber {
             source,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use archive::{Content, Damage, FormatError, History, Point, Segment, SegmentName, StoredObject, Timeline};
 use backup::encryption::is_encrypted;
 use backup::{DecodeError, Decoder};
+use base::random::Random;
 use bytes::Bytes;
 use paxos::Slot;
 use status::Role;
@@ -37,6 +38,24 @@ pub(super) struct ScrubObject {
     is_damaged: bool,
 }
 
+impl ScrubObject {
+    /// Returns the bytes that reading the object takes from the budget.
+    fn cost(&self) -> u64 {
+        self.bytes.max(MIN_READ_BYTES)
+    }
+}
+
+/// Returns the index of the object that holds a random byte, or 0 if there are no objects.
+fn pick_index<'o>(mut objects: impl Iterator<Item = &'o ScrubObject> + Clone, random: &mut Random) -> usize {
+    let total: u64 = objects.clone().map(ScrubObject::cost).sum();
+    let (offset, mut end) = (random.below(total.max(1)), 0);
+    let found = objects.position(|object| {
+        end += object.cost();
+        end > offset
+    });
+    found.unwrap_or(0)
+}
+
 /// Returns the objects of a listing, newest first.
 pub(super) fn list_objects(intact: &Timeline, damage: &Damage) -> Vec<ScrubObject> {
     let mut objects = Vec::new();
@@ -60,30 +79,56 @@ pub(super) fn list_objects(intact: &Timeline, damage: &Damage) -> Vec<ScrubObjec
     objects
 }
 
+/// Where the next pass continues.
+#[derive(Default)]
+pub(super) struct ScrubCursor {
+    /// The round of the ballot in which the previous pass was planned.
+    ballot_round: Option<u64>,
+    next_older: Option<ScrubObject>,
+}
+
 /// The objects of one pass: all that the newest state needs, and a part of the older ones.
 pub(super) struct ScrubPass {
     newest: Vec<ScrubObject>,
     older: Vec<ScrubObject>,
+    /// The index of the object that is read first, counted through both lists.
+    first: usize,
 }
 
 impl ScrubPass {
-    /// Selects from the result of [`list_objects`]. `cursor` is the older object with which a pass continues.
-    pub(super) fn plan(objects: &[ScrubObject], cursor: &mut Option<ScrubObject>) -> ScrubPass {
-        let cost = |object: &ScrubObject| object.bytes.max(MIN_READ_BYTES);
+    /// Selects from the result of [`list_objects`].
+    ///
+    /// A new leader does not know how far its predecessor has read, so its first pass starts at a random position.
+    /// Otherwise frequent elections would keep the same objects from ever being read.
+    pub(super) fn plan(objects: &[ScrubObject], cursor: &mut ScrubCursor, ballot_round: u64) -> ScrubPass {
+        let is_new_leader = cursor.ballot_round.replace(ballot_round) != Some(ballot_round);
+        let mut random = is_new_leader.then(|| Random::new(ballot_round));
         let is_usable_base = |object: &ScrubObject| matches!(object.name, ObjectName::Base(_)) && !object.is_damaged;
         let (newest, rest) = objects.split_at(objects.iter().position(is_usable_base).map_or(0, |base| base + 1));
-        let mut budget = newest.iter().map(cost).sum::<u64>().max(MIN_OLDER_BYTES);
-        let start = rest.partition_point(|object| cursor.is_some_and(|cursor| *object > cursor));
+        let mut budget = newest.iter().map(ScrubObject::cost).sum::<u64>().max(MIN_OLDER_BYTES);
+        let start = match &mut random {
+            Some(random) => pick_index(rest.iter(), random),
+            None => rest.partition_point(|object| cursor.next_older.is_some_and(|next| *object > next)),
+        };
         let (mut rest, mut older) = (rest[start..].iter(), Vec::new());
         while budget > 0
             && let Some(object) = rest.next()
         {
-            budget = budget.saturating_sub(cost(object));
+            budget = budget.saturating_sub(object.cost());
             older.push(*object);
         }
-        *cursor = rest.next().copied();
-        let newest = newest.iter().rev().copied().collect();
-        ScrubPass { newest, older }
+        cursor.next_older = rest.next().copied();
+        let newest: Vec<_> = newest.iter().rev().copied().collect();
+        let first = random.map_or(0, |mut random| pick_index(newest.iter().chain(&older), &mut random));
+        ScrubPass { newest, older, first }
+    }
+
+    /// Returns the objects in the order of reading, each with whether the newest state needs it.
+    fn list_in_order(&self) -> Vec<(ScrubObject, bool)> {
+        let newest = self.newest.iter().map(|object| (*object, true));
+        let mut all: Vec<_> = newest.chain(self.older.iter().map(|object| (*object, false))).collect();
+        all.rotate_left(self.first);
+        all
     }
 }
 
@@ -139,11 +184,11 @@ impl Scrubber {
     /// A problem with the newest state ends the pass, so that the repair begins.
     pub(super) async fn run(&self, pass: ScrubPass) -> ScrubOutcome {
         let mut outcome = ScrubOutcome::Unchanged;
-        for (index, object) in pass.newest.iter().chain(&pass.older).enumerate() {
-            match self.update_marker(*object).await {
-                Ok((_, true)) if index < pass.newest.len() => return ScrubOutcome::MarkerChanged,
+        for (object, is_newest) in pass.list_in_order() {
+            match self.update_marker(object).await {
+                Ok((_, true)) if is_newest => return ScrubOutcome::MarkerChanged,
                 Ok((_, true)) => outcome = ScrubOutcome::MarkerChanged,
-                Ok((Condition::Cold, _)) if index < pass.newest.len() => {
+                Ok((Condition::Cold, _)) if is_newest => {
                     if let ObjectName::Base(base) = pass.newest[0].name {
                         return ScrubOutcome::Cold(base);
                     }
@@ -241,13 +286,14 @@ impl Scrubber {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use archive::Timestamp;
 
     use super::*;
 
-    #[test]
-    fn each_pass_has_the_newest_state_and_the_older_objects_take_turns() {
-        let base = |slot| ScrubObject {
+    fn base(slot: u64) -> ScrubObject {
+        ScrubObject {
             last_slot: Slot(slot),
             name: ObjectName::Base(Point {
                 slot: Slot(slot),
@@ -256,11 +302,37 @@ mod tests {
             }),
             bytes: MIN_OLDER_BYTES / 2,
             is_damaged: false,
-        };
-        let (objects, mut cursor) = ([4, 3, 2, 1].map(base), None);
-        for older in [&objects[1..3], &objects[3..], &objects[1..3]] {
-            let pass = ScrubPass::plan(&objects, &mut cursor);
-            assert_eq!((&pass.newest[..], &pass.older[..]), (&objects[..1], older));
         }
+    }
+
+    #[test]
+    fn each_pass_has_the_newest_state_and_the_older_objects_take_turns() {
+        let objects = [4, 3, 2, 1].map(base);
+        let mut cursor = ScrubCursor {
+            ballot_round: Some(1),
+            next_older: None,
+        };
+        for older in [&objects[1..3], &objects[3..], &objects[1..3]] {
+            let pass = ScrubPass::plan(&objects, &mut cursor, 1);
+            assert_eq!(
+                (&pass.newest[..], &pass.older[..], pass.first),
+                (&objects[..1], older, 0)
+            );
+        }
+    }
+
+    #[test]
+    fn leaders_that_read_only_one_object_each_still_cover_the_archive() {
+        let mut objects = [8, 7, 6, 5, 4, 3, 2, 1].map(base);
+        // The newest state then begins with the second object.
+        objects[0].is_damaged = true;
+        let mut read = BTreeSet::new();
+        for ballot_round in 1..200 {
+            let order = ScrubPass::plan(&objects, &mut ScrubCursor::default(), ballot_round).list_in_order();
+            assert!(order.contains(&(objects[0], true)) && order.contains(&(objects[1], true)));
+            read.insert(order[0].0);
+        }
+        assert_eq!(read, BTreeSet::from(objects));
+        assert_eq!(ScrubPass::plan(&[], &mut ScrubCursor::default(), 1).list_in_order(), []);
     }
 }
