@@ -3,6 +3,7 @@
 use anyhow::{Context, Result};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
+use plan::certificates::CertificateState;
 use plan::health::{self, Condition};
 use plan::verdict::cluster_health;
 use plan::{Reason, RecoveryState, SharedState, Spec, StatusNote, Step};
@@ -11,7 +12,7 @@ use tracing::info;
 
 use crate::command::CliRunner;
 use crate::resource::{CLUSTER, Resource};
-use crate::view::{ClusterView, first_expiry, read_verdict};
+use crate::view::{ClusterView, read_metrics, read_verdict};
 use crate::workload::WorkloadSnapshot;
 use crate::{Operator, PollRate};
 
@@ -192,11 +193,9 @@ async fn cluster_status(
     conditions.extend(of_keyspaces.into_iter().chain(backed_up));
     conditions.extend(health::continuous_backup(synod));
     conditions.extend(synod.recovery.as_ref().map(RecoveryState::condition));
-    if let Some(expiry) = first_expiry(nodes).await {
-        conditions.push(health::certificates_valid(
-            expiry - now,
-            &Timestamp::from_second(expiry)?.to_string(),
-        ));
+    if let Some(certificates) = CertificateState::from_metrics(&read_metrics(nodes).await, now) {
+        let until = Timestamp::from_second(certificates.first_expiry)?;
+        conditions.push(certificates.condition(&until.to_string()));
     }
     let (leader, goal) = (synod.default.leader_name(), synod.default.describe_goal());
     let status = json!({ "spare": spare, "leader": leader, "goal": goal });

@@ -194,19 +194,15 @@ pub(crate) async fn read_verdict(nodes: &[Node]) -> Option<Verdict> {
     None
 }
 
-/// Returns the earliest expiry of these nodes' certificates, as a Unix timestamp.
-pub(crate) async fn first_expiry(nodes: &[Node]) -> Option<i64> {
-    let mut times = Vec::new();
+/// Returns the metrics of the nodes that respond.
+pub(crate) async fn read_metrics(nodes: &[Node]) -> Vec<String> {
+    let mut pages = Vec::new();
     for node in nodes {
-        let metrics = get(&node.admin_endpoint(), "/metrics")
-            .await
-            .map_or_else(|_| String::new(), |response| response.text);
-        let lines = metrics
-            .lines()
-            .filter(|line| line.starts_with("synod_tls_certificate_expiry_timestamp_seconds{"));
-        times.extend(lines.filter_map(|line| line.rsplit(' ').next()?.parse::<i64>().ok()));
+        if let Ok(response) = get(&node.admin_endpoint(), "/metrics").await {
+            pages.push(response.text);
+        }
     }
-    times.into_iter().min()
+    pages
 }
 
 impl Status {

@@ -14,9 +14,6 @@ const HOUR: i64 = 3600;
 const MAX_BACKUP_AGE: i64 = 26 * HOUR;
 /// The same threshold as in the alert `SynodContinuousBackupLagging`, in seconds.
 const MAX_BACKUP_LAG: f64 = 300.0;
-/// The same threshold as in the certificate expiry alert, in seconds. cert-manager renews a month ahead, so a shorter
-/// validity means that renewal is not working.
-const MIN_CERTIFICATE_VALIDITY: i64 = 21 * 24 * HOUR;
 
 pub(crate) const CANNOT_ELECT: &str = "could not elect a new leader";
 pub(crate) const NEEDS_REGION: &str = "may become unavailable if a region fails";
@@ -195,12 +192,4 @@ pub fn continuous_backup(synod: &ClusterState) -> Option<Condition> {
         Some(Condition::new(KIND, false, reason, message))
     });
     Some(faulty.unwrap_or_else(|| Condition::new(KIND, true, "AllKeyspaces", "")))
-}
-
-/// Returns the condition `CertificatesValid`, given the seconds until the first certificate expires.
-#[must_use]
-pub fn certificates_valid(left: i64, until: &str) -> Condition {
-    let holds = left >= MIN_CERTIFICATE_VALIDITY;
-    let reason = if holds { "Valid" } else { "Expiring" };
-    Condition::new("CertificatesValid", holds, reason, format!("valid until {until}"))
 }

@@ -11,6 +11,7 @@
 //! This crate has no I/O, no clocks and no Kubernetes types. No step bootstraps a cluster, recovers a lost quorum or
 //! deletes a claim.
 
+pub mod certificates;
 mod cluster;
 mod disks;
 mod eviction;

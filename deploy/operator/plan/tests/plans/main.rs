@@ -1,6 +1,7 @@
 //! Tests of the operator's decisions: randomized simulations, and specific cases.
 
 mod cases;
+mod certificates;
 mod goals;
 mod keyspaces;
 mod placements;
