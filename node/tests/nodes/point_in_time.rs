@@ -155,6 +155,32 @@ async fn a_deletion_is_undone_with_revisions_leases_and_users() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_time_after_the_archive_is_restored_only_if_the_leader_confirms_an_idle_keyspace() {
+    let archive = tempfile::tempdir().expect("a directory");
+    let mut node = Node::start(archive.path()).await;
+    node.create_orders().await;
+    etcdctl(node.orders, "put order/1 paid");
+    node.await_archived("orders", 2).await;
+    let time = Timestamp::now();
+    let restore = format!("backup restore orders --at {time} --to idle.snap -o json");
+    run_until(&node.cluster, &words(&restore), r#""revision": 2"#).await;
+    let rollback = format!("backup rollback orders --at {time} --dry-run");
+    run_until(&node.cluster, &words(&rollback), "returns to revision 2").await;
+    node.assert_refused(
+        "backup restore orders --at 2200-01-01T00:00Z --to f",
+        "after the archive",
+    )
+    .await;
+
+    node.cluster.members[0].kill();
+    let restore = format!(
+        "backup restore orders --at {} --to f --settings n1.toml",
+        Timestamp::now()
+    );
+    node.assert_refused(&restore, "after the archive").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_lost_cluster_is_restored_from_its_archive_alone() {
     let archive = tempfile::tempdir().expect("a directory");
     let mut old = Node::start(archive.path()).await;

@@ -6,6 +6,7 @@ mod command_line;
 mod drill;
 mod expected;
 mod final_upload;
+mod idle;
 mod inventory;
 mod list;
 mod live;

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use archive::{ArchiveReader, History};
-use status::{NodeStatus, Role};
+use status::{BackupStatus, NodeStatus, Role};
 
 use super::live::{LiveCluster, is_same_archive};
 use super::node_backup::hex;
@@ -76,14 +76,18 @@ fn fetch_origin(live: &LiveCluster<'_>, history: &History, revision: i64) -> Ori
     }
 }
 
-fn find_origin(status: &NodeStatus, history: &History, revision: i64) -> Origin {
+/// Returns a node's backup status if the node archives to `history`.
+pub(super) fn find_backup<'s>(status: &'s NodeStatus, history: &History) -> Option<&'s BackupStatus> {
     let id = history.id();
-    let backup = status.backup.as_ref().filter(|backup| {
+    status.backup.as_ref().filter(|backup| {
         status.cluster_id == id.id
             && backup.history == Some(hex(id.cluster_id))
             && is_same_archive(&backup.url, history.bucket().url())
-    });
-    match backup {
+    })
+}
+
+fn find_origin(status: &NodeStatus, history: &History, revision: i64) -> Origin {
+    match find_backup(status, history) {
         None => Origin::Unknown,
         Some(backup) if backup.archived_revision >= revision => Origin::Own,
         Some(backup) if status.role == Role::Leader && backup.archived_revision == status.revision => Origin::Foreign,
@@ -94,7 +98,6 @@ fn find_origin(status: &NodeStatus, history: &History, revision: i64) -> Origin 
 #[cfg(test)]
 mod tests {
     use archive::{Bucket, BucketOptions, HistoryId};
-    use status::BackupStatus;
 
     use super::*;
 

@@ -11,11 +11,12 @@ use status::PlacementStatus;
 
 use super::command_line::PrintedCommand;
 use super::final_upload;
+use super::idle;
 use super::live::LiveCluster;
 use super::node_backup::{NodeBackup, hex};
 use super::origin;
 use super::placement::{DestinationState, RestorePlacement, not_empty};
-use super::point::PointArgs;
+use super::point::{PointArgs, target_at_end};
 use super::progress::ProgressDisplay;
 use super::revisions::RestorePoint;
 use super::source::{SourceArgs, choices};
@@ -211,7 +212,7 @@ impl RestoreArgs {
         history: &History,
         file: &Path,
     ) -> Result<RestoredKeyspace> {
-        let rebuilt = rebuild(reader, history, self.target(), file);
+        let rebuilt = rebuild_allowing_idle(live, reader, history, self.target(), file);
         let failed = || format!("{} is not restored", history.id().keyspace);
         let restored = rebuilt.with_context(failed)?;
         if let Err(error) = origin::check(&self.source, live, reader, history, restored.summary.revision) {
@@ -272,6 +273,29 @@ impl RestoreArgs {
         send_restore(&self.admin, name, &steps, &policy)?;
         let summary = steps.into_summary();
         Ok(RestoredKeyspace { summary, ..restored })
+    }
+}
+
+/// Like [`rebuild`], but accepts a time after the end of the archive if the keyspace has been idle since that end.
+pub(super) fn rebuild_allowing_idle(
+    live: &LiveCluster<'_>,
+    reader: &ArchiveReader,
+    history: &History,
+    target: Target,
+    file: &Path,
+) -> Result<RestoredKeyspace, RestoreError> {
+    match (target, rebuild(reader, history, target, file)) {
+        (Target::Time(time), Err(RestoreError::AfterEnd { end, last_slot, .. }))
+            if idle::confirm(live, history, end.revision, last_slot, time) =>
+        {
+            let name = &history.id().keyspace;
+            eprintln!(
+                "the leader confirms that no key of {name} has changed since {}",
+                end.time
+            );
+            rebuild(reader, history, target_at_end(name, end, last_slot), file)
+        }
+        (_, rebuilt) => rebuilt,
     }
 }
 

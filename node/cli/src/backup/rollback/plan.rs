@@ -14,7 +14,7 @@ use crate::backup::final_upload::last_archived_revision;
 use crate::backup::live::{LiveCluster, is_same_archive};
 use crate::backup::node_backup::{NodeBackup, hex};
 use crate::backup::origin;
-use crate::backup::restore::rebuild;
+use crate::backup::restore::{rebuild, rebuild_allowing_idle};
 use crate::backup::source::choices;
 use crate::restore::{MAX_JOURNAL_BYTES, fetch_tombstone};
 use crate::work_directory::work_directory;
@@ -58,7 +58,7 @@ impl RollbackPlan {
         };
         let dir = work_directory(args.work_dir.as_deref())?;
         let file = dir.path().join("rollback.snap");
-        let restored = rebuild(&reader, history, args.point.target(), &file)?;
+        let restored = rebuild_allowing_idle(&cluster, &reader, history, args.point.target(), &file)?;
         origin::check(&args.source, &cluster, &reader, history, restored.summary.revision)?;
         let largest = keyspace.read_limits()?.max_request_bytes;
         // With a bump, the steps have only the newest version of each key.

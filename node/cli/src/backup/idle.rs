@@ -1,0 +1,121 @@
+//! Asks a keyspace's leader whether the end of its archive is also its state at a later time.
+//!
+//! The archive ends with the last change, so the bucket alone cannot tell an idle keyspace from failing uploads.
+
+use std::time::{Duration, Instant};
+
+use archive::{History, Timestamp};
+use paxos::Slot;
+use status::NodeStatus;
+
+use super::live::LiveCluster;
+use super::origin::find_backup;
+
+/// How long the leader may take to publish a status that is new enough.
+const TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Returns whether the leader confirms that nothing has changed between the end of the archive and `time`. The archive
+/// ends with `revision` and `last_slot`.
+pub(super) fn confirm(
+    live: &LiveCluster<'_>,
+    history: &History,
+    revision: i64,
+    last_slot: Slot,
+    time: Timestamp,
+) -> bool {
+    if live.default.is_err() || time > Timestamp::now() {
+        return false;
+    }
+    let deadline = Instant::now() + TIMEOUT;
+    let mut previous: Option<(NodeStatus, Duration)> = None;
+    while Instant::now() < deadline {
+        let elapsed = Timestamp::now().since(time);
+        let leader = fetch_leader(live, history);
+        let Some(leader) = leader.filter(|leader| is_fully_archived(leader, revision, last_slot)) else {
+            return false;
+        };
+        if previous.is_some_and(|(earlier, elapsed)| is_current(&leader, &earlier, elapsed)) {
+            return true;
+        }
+        previous = Some((leader, elapsed));
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    false
+}
+
+/// Returns the status of the leader that archives to `history`.
+fn fetch_leader(live: &LiveCluster<'_>, history: &History) -> Option<NodeStatus> {
+    let mut replicas = live.fetch_replicas(&history.id().keyspace).ok()?;
+    if replicas.leader().is_none() {
+        replicas.discover_members(live.nodes.timeout);
+    }
+    let leader = replicas.leader()?;
+    find_backup(leader, history).map(|_| leader.clone())
+}
+
+/// Returns whether the leader knows of no change after this end of the archive. Changes of leases and users make no
+/// revision, and show as a lag or as a later archived slot.
+fn is_fully_archived(leader: &NodeStatus, revision: i64, last_slot: Slot) -> bool {
+    let backup = leader.backup.as_ref().filter(|backup| backup.error.is_none());
+    leader.revision == revision
+        && backup.is_some_and(|backup| backup.lag_seconds == 0.0 && backup.archived_slot <= last_slot.0)
+}
+
+/// Returns whether `status` has all writes up to a time, given an `earlier` status that was requested `elapsed` after
+/// that time. A node that hangs repeats its last status, and one that is cut off may have been replaced.
+fn is_current(status: &NodeStatus, earlier: &NodeStatus, elapsed: Duration) -> bool {
+    status.node == earlier.node
+        && status.uptime_seconds > earlier.uptime_seconds
+        && status
+            .stale_ms
+            .is_some_and(|stale| Duration::from_millis(stale) <= elapsed)
+}
+
+#[cfg(test)]
+mod tests {
+    use status::BackupStatus;
+
+    use super::*;
+
+    #[test]
+    fn a_keyspace_with_a_change_outside_the_archive_is_not_idle() {
+        for (revision, archived_slot, lag_seconds, error, expected) in [
+            (5, 9, 0.0, None, true),
+            (6, 9, 0.0, None, false),
+            (4, 8, 0.0, None, false),
+            (5, 10, 0.0, None, false),
+            (5, 9, 0.5, None, false),
+            (5, 9, 0.0, Some("access denied".to_owned()), false),
+        ] {
+            let backup = Some(BackupStatus {
+                archived_slot,
+                lag_seconds,
+                error,
+                ..BackupStatus::default()
+            });
+            let leader = NodeStatus {
+                revision,
+                backup,
+                ..NodeStatus::default()
+            };
+            assert_eq!(is_fully_archived(&leader, 5, Slot(9)), expected, "{leader:?}");
+        }
+    }
+
+    #[test]
+    fn a_leader_that_hangs_or_is_cut_off_confirms_nothing() {
+        let status = |node, uptime_seconds, stale_ms| NodeStatus {
+            node,
+            uptime_seconds,
+            stale_ms,
+            ..NodeStatus::default()
+        };
+        let confirms = |later| is_current(&later, &status(1, 7, Some(0)), Duration::from_secs(1));
+        assert!(confirms(status(1, 8, Some(100))));
+        assert!(!confirms(status(1, 7, Some(0))));
+        assert!(!confirms(status(1, 8, Some(1001))));
+        assert!(!confirms(status(1, 8, None)));
+        assert!(!confirms(status(2, 8, Some(100))));
+    }
+}
