@@ -177,6 +177,7 @@ fn overview(
                     + &reads(&live, &keyspaces)
                     + &continuous_backup::summary(&live, &keyspaces)
                     + &client_port_warning(&live)
+                    + &drain_warnings(&live)
                     + &advice(&live, &now),
                 keyspaces,
                 verdict,
@@ -206,6 +207,17 @@ fn client_port_warning(live: &ClusterStatus) -> String {
         "\nwarning: any client of {} can change membership and leadership; set admin.client_port_operations = false",
         names.join(", ")
     )
+}
+
+/// Returns an extra line for each node whose stop command cannot request a permit.
+fn drain_warnings(live: &ClusterStatus) -> String {
+    let lines = live.nodes.iter().filter_map(|(_, status)| {
+        let (name, reason) = (&status.name, status.drain_access_error.as_ref()?);
+        Some(format!(
+            "\nwarning: {name} would stop without a maintenance permit, because `synod drain` is denied: {reason}"
+        ))
+    });
+    lines.collect()
 }
 
 /// Returns an extra line if another quorum system would commit as fast and survive more. It is left out during

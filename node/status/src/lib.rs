@@ -130,6 +130,9 @@ pub struct NodeStatus {
     /// Whether clients without admin access or a login can change membership and leadership through this node.
     #[serde(default)]
     pub client_port_unprotected: bool,
+    /// Why this node would deny its own `synod drain`. Only `/v1/status` of `default` reports this.
+    #[serde(default)]
+    pub drain_access_error: Option<String>,
     /// The epoch of the current configuration.
     pub epoch: u64,
     /// The current quorum system, as text.

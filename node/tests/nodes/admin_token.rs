@@ -1,6 +1,6 @@
 //! Access control on the admin port: if a token is configured, every change needs it, even from the node's own host.
 
-use crate::support::admin::output_text;
+use crate::support::admin::{output_text, run_ok, words};
 use crate::support::{Cluster, run_synod};
 
 #[tokio::test]
@@ -64,4 +64,41 @@ async fn changes_need_the_admin_token_and_reads_do_not() {
     );
     let status = cluster.members[0].status().await.expect("it answers");
     assert!(status.draining);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_warns_of_a_token_with_which_the_node_cannot_request_a_permit() {
+    let mut cluster = Cluster::prepare_with(1, "majority", &[], "[admin]\ntoken_file = \"token\"\n");
+    let [accepted, sent] = ["token", "sent"].map(|name| cluster.directory.path().join(name));
+    let write = |file: &std::path::Path, text: &str| std::fs::write(file, text).expect("written");
+    let assert_warning = async |cluster: &Cluster, expected: Option<&str>| {
+        let text = run_ok(cluster, &["status"]).await;
+        let warning = text
+            .lines()
+            .find(|line| line.contains("n1 would stop without a maintenance permit"));
+        assert_eq!(warning.is_some(), expected.is_some(), "{text}");
+        assert!(
+            warning.unwrap_or_default().contains(expected.unwrap_or_default()),
+            "{text}"
+        );
+    };
+    write(&accepted, "token-of-the-backups backup\ntoken-of-the-admin");
+    cluster.bootstrap().await;
+    assert_warning(&cluster, Some("has the role backup")).await;
+    write(&accepted, "short");
+    assert_warning(&cluster, Some("malformed")).await;
+    write(&accepted, "token-of-the-admin");
+    assert_warning(&cluster, None).await;
+
+    write(&sent, "token-of-another-cluster");
+    cluster.members[0].stop();
+    cluster.members[0].environment = vec![("SYNOD_CLI_TOKEN_FILE".to_owned(), sent.display().to_string())];
+    cluster.members[0].start(false);
+    cluster.leader().await;
+    assert_warning(&cluster, Some("is wrong")).await;
+    let create = words("token create drain --role maintainer --token-file token");
+    write(&sent, &run_ok(&cluster, &create).await);
+    assert_warning(&cluster, None).await;
+    run_ok(&cluster, &words("token revoke drain --token-file token")).await;
+    assert_warning(&cluster, Some("revoked")).await;
 }

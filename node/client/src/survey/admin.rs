@@ -116,7 +116,8 @@ pub struct AdminCredentials {
 
 /// Returns the name of the environment variable for `--token-file`. clap reads only one variable per flag, so this
 /// returns the first one that is set.
-fn token_variable() -> &'static str {
+#[must_use]
+pub fn token_variable() -> &'static str {
     let mut names = [TOKEN_VARIABLE, NODE_TOKEN_VARIABLE, OLD_TOKEN_VARIABLE].into_iter();
     names
         .find(|name| std::env::var_os(name).is_some())

@@ -114,7 +114,8 @@ pub(crate) fn check_still_valid(default: &AdminState, secret: &str) -> Result<()
     })
 }
 
-fn find_valid(records: &AccessRecords, secret: &str, now: u64) -> Result<(String, AdminRole), VerifyError> {
+/// Returns the name and the role of a token, if it is valid at the Unix time `now`.
+pub(crate) fn find_valid(records: &AccessRecords, secret: &str, now: u64) -> Result<(String, AdminRole), VerifyError> {
     let hash = hash(secret);
     let found = records.tokens.iter().find(|(_, token)| token.hash == hash);
     let (name, token) = found.ok_or(VerifyError::Unknown)?;

@@ -33,6 +33,7 @@ mod comparison;
 mod console;
 mod dispatch;
 mod drain;
+mod drain_access;
 mod drill;
 mod import;
 mod keyspaces;
@@ -188,6 +189,11 @@ async fn status(State(pages): State<Arc<AdminState>>) -> Response {
         }
         if node.client_port_unprotected && pages.state.auth().enabled {
             Arc::make_mut(&mut node).client_port_unprotected = false;
+        }
+        if pages.others.is_some()
+            && let Err(error) = drain_access::check(&pages)
+        {
+            Arc::make_mut(&mut node).drain_access_error = Some(error.to_string());
         }
         Json(StatusResponse {
             node: &node,
