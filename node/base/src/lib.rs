@@ -8,6 +8,7 @@ pub mod failure;
 pub mod format;
 pub mod log_filter;
 pub mod output;
+pub mod polling;
 pub mod random;
 pub mod rate_limit;
 pub mod renewed;

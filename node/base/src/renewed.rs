@@ -19,7 +19,7 @@ pub async fn poll_for_changes<C: PartialEq + Clone, R: Future<Output = C>>(
     renewed: impl Fn(C),
     mut stop: watch::Receiver<bool>,
 ) {
-    let mut rounds = interval(POLL_INTERVAL);
+    let mut rounds = interval(crate::polling::scale(POLL_INTERVAL));
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {

@@ -9,9 +9,9 @@ use super::CommandLine;
 
 /// Returns the process's environment, without the variables that only set command-line arguments, such as
 /// `SYNOD_ENDPOINTS`. A node and its `synod drain` share one environment, and the node must not reject such variables
-/// as unknown settings.
+/// as unknown settings. The same holds for the variable with which tests shorten polling intervals.
 pub(super) fn environment() -> Vec<(OsString, OsString)> {
-    let mut own = Vec::new();
+    let mut own = vec![base::polling::SPEEDUP_VARIABLE.into()];
     collect_variables(&CommandLine::command(), &mut own);
     let is_commands = |name: &OsString| own.contains(name) && !name.to_str().is_some_and(is_setting);
     std::env::vars_os().filter(|(name, _)| !is_commands(name)).collect()

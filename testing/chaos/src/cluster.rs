@@ -58,6 +58,8 @@ impl Cluster {
         let mut members =
             write_cluster(&layout, &spare, directory, synod).context("cannot write the cluster's files")?;
         for member in &mut members {
+            // The liveness checks are about the intervals that users get.
+            member.fast_polling = false;
             if let Some(binary) = plan.old_binary(NodeId(member.node)) {
                 member.use_release(binary);
             }

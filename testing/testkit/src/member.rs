@@ -5,12 +5,16 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
+use base::polling::SPEEDUP_VARIABLE;
 use layout::{ClusterLayout, NodeLayout};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{Process, TIMEOUT, free_port, grpc, isolate_environment};
 
 const LOG_TAIL_LINES: usize = 15;
+
+/// Makes intervals of 5 to 15 s last 1 to 3 s.
+const POLL_SPEEDUP: &str = "5";
 
 /// A node's process and its ports. Dropping it kills the process.
 pub struct Member {
@@ -26,6 +30,8 @@ pub struct Member {
     pub arguments: Vec<String>,
     /// Additional environment variables of the process.
     pub environment: Vec<(String, String)>,
+    /// Whether the node polls more often than in production, which is the default. Timeouts are not affected.
+    pub fast_polling: bool,
     /// The binary to run: the current build of `synod`, unless a test sets another one.
     pub binary: PathBuf,
     /// Arguments of the shell's `ulimit` for the process.
@@ -47,6 +53,7 @@ impl Member {
             peers: node.listen.peers.port(),
             arguments: Vec::new(),
             environment: Vec::new(),
+            fast_polling: true,
             binary: binary.to_owned(),
             ulimit: None,
             child: None,
@@ -132,6 +139,8 @@ impl Member {
     /// Makes the node run a released binary, and gives its certificate settings the names that all releases accept.
     pub fn use_release(&mut self, binary: impl Into<PathBuf>) {
         self.binary = binary.into();
+        // Some releases reject unknown variables.
+        self.fast_polling = false;
         for (new, old) in [
             ("ca_file", "authority"),
             ("cert_file", "certificate"),
@@ -162,6 +171,7 @@ impl Member {
                 .arg(&self.settings)
                 .args(&self.arguments)
                 .args(bootstrap.then_some("--bootstrap"))
+                .envs(self.fast_polling.then_some((SPEEDUP_VARIABLE, POLL_SPEEDUP)))
                 .envs(self.environment.clone())
                 .stdin(Stdio::piped())
                 .stdout(Stdio::null())

@@ -50,7 +50,7 @@ impl ExpiryMonitor {
         let mut history = RenewalHistory::load(&self.data_dir);
         let (mut logged, mut had_findings) = (LoggedWarnings::new(), false);
         loop {
-            let (now, next) = (unix_time().as_secs().cast_signed(), Instant::now() + REPORT_INTERVAL);
+            let (now, started_at) = (unix_time().as_secs().cast_signed(), Instant::now());
             let (peer, ports) = (self.peer.borrow().clone(), self.ports.clone());
             // There may be thousands of certificates to parse.
             let list = move || [inventory::list_peer(&peer, now), inventory::list_ports(&ports, now)].concat();
@@ -83,10 +83,10 @@ impl ExpiryMonitor {
                 let peers = caller.peers(members.iter().filter(|member| connected.contains(&member.node)));
                 let mut calls = caller.call_all(&peers, &CallRequest::ReportTls(report));
                 // An older release declines the call, and a failed call is repeated in the next round.
-                while let Ok(Some(_)) = timeout_at(next, calls.join_next()).await {}
+                while let Ok(Some(_)) = timeout_at(started_at + REPORT_INTERVAL, calls.join_next()).await {}
             }
             had_findings = has_findings;
-            sleep_until(next).await;
+            sleep_until(started_at + base::polling::scale(REPORT_INTERVAL)).await;
         }
     }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::body::{Body, Bytes, HttpBody as _};
+use base::polling;
 use storage::machine::AdminRole;
 use tonic::codegen::tokio_stream::{StreamExt as _, once};
 
@@ -48,7 +49,7 @@ impl TokenGuard {
         let verified_at = Instant::now();
         let end = once(self).then(move |guard| async move {
             guard
-                .check(verified_at.elapsed() >= VERIFY_INTERVAL)
+                .check(verified_at.elapsed() >= polling::scale(VERIFY_INTERVAL))
                 .await
                 .map_err(axum::Error::new)?;
             Ok(Bytes::new())
@@ -60,7 +61,7 @@ impl TokenGuard {
     pub(super) fn guard_download(self: Arc<Self>, body: Body) -> Body {
         let mut verified_at = Instant::now();
         Body::from_stream(body.into_data_stream().then(move |chunk| {
-            let (guard, is_due) = (self.clone(), verified_at.elapsed() >= VERIFY_INTERVAL);
+            let (guard, is_due) = (self.clone(), verified_at.elapsed() >= polling::scale(VERIFY_INTERVAL));
             if is_due {
                 verified_at = Instant::now();
             }

@@ -108,7 +108,7 @@ pub(super) async fn serve(
         shared.directory.set_unserved(name, reason);
         tokio::select! {
             _ = halt.wait_for(|halt| *halt) => return,
-            () = sleep(RESTART_DELAY) => {}
+            () = sleep(base::polling::scale(RESTART_DELAY)) => {}
         }
     }
 }

@@ -82,7 +82,7 @@ pub(super) async fn run(logs: ClusterLogs, data_dir: PathBuf, me: MemberId, role
             reported = reason;
         }
         if let AttemptError::Refused(PromotionError::Unsafe(UnsafePromotionError::Refused(_))) = error {
-            sleep(REFUSAL_PAUSE).await;
+            sleep(base::polling::scale(REFUSAL_PAUSE)).await;
         }
     }
 }
