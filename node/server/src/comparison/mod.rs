@@ -31,7 +31,8 @@ const MAX_CONCURRENT_HASHES: usize = 8;
 
 /// Runs for as long as the node does. `default` is the admin state of that keyspace.
 pub(crate) async fn run(default: Arc<AdminState>, caller: CallClient, resources: HashResources) {
-    let (mut next_full_round, mut delay) = (Instant::now() + ROUND_INTERVAL, ROUND_INTERVAL);
+    let interval = base::polling::scale(ROUND_INTERVAL);
+    let (mut next_full_round, mut delay) = (Instant::now() + interval, interval);
     let mut requests = JoinSet::new();
     loop {
         let deadline = next_full_round.min(Instant::now() + delay);
@@ -42,7 +43,7 @@ pub(crate) async fn run(default: Arc<AdminState>, caller: CallClient, resources:
         }
         let is_full_round = Instant::now() >= next_full_round;
         if is_full_round {
-            next_full_round = Instant::now() + ROUND_INTERVAL;
+            next_full_round = Instant::now() + interval;
         }
         let replicas = list_replicas(&default);
         exchange::fetch_reports(&caller, &replicas, is_full_round).await;
@@ -54,7 +55,7 @@ pub(crate) async fn run(default: Arc<AdminState>, caller: CallClient, resources:
         delay = if has_hashed || has_changed {
             FOLLOW_UP_DELAY
         } else {
-            (delay * 2).min(ROUND_INTERVAL)
+            (delay * 2).min(interval)
         };
     }
 }
