@@ -149,7 +149,7 @@ impl RttTable {
         let mut near: Vec<(usize, &String)> = self
             .regions
             .iter()
-            .map(|known| (distance(region, known), known))
+            .map(|known| (strsim::levenshtein(region, known), known))
             .collect();
         near.sort();
         let limit = region.len() / 3 + 1;
@@ -175,20 +175,6 @@ impl RttTable {
     pub fn regions(&self) -> impl Iterator<Item = &str> {
         self.regions.iter().map(String::as_str)
     }
-}
-
-/// Returns the Levenshtein distance of two names.
-fn distance(one: &str, other: &str) -> usize {
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for (i, a) in one.bytes().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], i + 1);
-        for (j, b) in other.bytes().enumerate() {
-            let replaced = diagonal + usize::from(a != b);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[other.len()]
 }
 
 #[cfg(test)]
