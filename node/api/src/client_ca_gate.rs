@@ -68,21 +68,21 @@ impl ClientCaGate {
             .ok_or_else(|| MissingCaError(self.keyspace.clone()))
     }
 
-    /// Asks the leader if this node may have missed the requirement. Returns the rest of `deadline`.
-    pub(crate) async fn refresh(&self, deadline: Duration) -> Result<Duration, RequestError> {
+    /// Asks the leader if this node may have missed the requirement. Returns the rest of `timeout`.
+    pub(crate) async fn refresh(&self, timeout: Duration) -> Result<Duration, RequestError> {
         if !self.may_have_missed_requirement(&self.requests.status()) {
-            return Ok(deadline);
+            return Ok(timeout);
         }
         let started_at = Instant::now();
         // The future is boxed, so that it does not enlarge that of every write.
         Box::pin(async {
             tokio::select! {
-                asked = self.ask_leader(deadline) => asked,
+                asked = self.ask_leader(timeout) => asked,
                 () = self.requests.wait_for_status(|status| !self.may_have_missed_requirement(status)) => Ok(()),
             }
         })
         .await?;
-        Ok(deadline.saturating_sub(started_at.elapsed()))
+        Ok(timeout.saturating_sub(started_at.elapsed()))
     }
 
     /// Keeps asking the leader while this node is behind, for the calls that need no leader. It never returns.

@@ -126,7 +126,7 @@ struct ApiState {
     store: Arc<dyn AppliedState>,
     identity: MemberIdentity,
     limits: RequestLimits,
-    default_deadline: Duration,
+    default_timeout: Duration,
     metrics: ApiMetrics,
     readers: ReaderPool,
     short_reads: Arc<ShortReadScheduler>,
@@ -186,14 +186,14 @@ pub struct MemberIdentity {
 }
 
 impl Api {
-    /// Creates the API. `default_deadline` applies to requests whose client sets no deadline.
+    /// Creates the API. `default_timeout` applies to requests whose client sets no deadline.
     #[must_use]
     pub fn new(
         requests: RequestHandle,
         store: Arc<dyn AppliedState>,
         identity: MemberIdentity,
         limits: RequestLimits,
-        default_deadline: Duration,
+        default_timeout: Duration,
         metrics: ApiMetrics,
         leases: LeaseHandle,
     ) -> Api {
@@ -207,7 +207,7 @@ impl Api {
                 store,
                 identity,
                 limits,
-                default_deadline,
+                default_timeout,
                 readers: ReaderPool::new(metrics.clone()),
                 short_reads: ShortReadScheduler::new(),
                 metrics,

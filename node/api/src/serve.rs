@@ -148,7 +148,7 @@ async fn warn_if_auth_disabled(api: Api, at: SocketAddr, stop: watch::Receiver<b
     tokio::select! {
         // Wait for the local state to catch up with the log before reading the auth setting. If the cluster does not
         // respond, the possibly stale local state is used.
-        _ = api.read_barrier(api.inner.default_deadline) => {}
+        _ = api.read_barrier(api.inner.default_timeout) => {}
         () = listen::stopped(stop) => return,
     }
     if !api.is_auth_enabled() {

@@ -191,7 +191,7 @@ impl Api {
         let is_decided = |status: &NodeStatus| self.inner.store.is_complete() || status.needs_snapshot();
         // After a timeout, the check below fails.
         let _ = timeout(
-            self.inner.default_deadline,
+            self.inner.default_timeout,
             self.inner.requests.wait_for_status(is_decided),
         )
         .await;
@@ -201,7 +201,7 @@ impl Api {
     async fn wait_until_restored(&self) -> Result<(), Status> {
         let mut wait_until_restored = self.inner.restored.clone();
         let wait_until_restored = timeout(
-            self.inner.default_deadline,
+            self.inner.default_timeout,
             wait_until_restored.wait_for(|wait_until_restored| *wait_until_restored),
         );
         let is_restored = wait_until_restored

@@ -49,7 +49,7 @@ pub fn backup_page(api: Api, has_token: bool) -> MethodRouter {
 impl Api {
     async fn backup(&self, query: &BackupQuery) -> Result<Receiver<SnapshotMessage>, Status> {
         if !query.serializable {
-            self.read_barrier(self.inner.default_deadline).await?;
+            self.read_barrier(self.inner.default_timeout).await?;
         }
         self.check_state_readable()?;
         if let Some(take_over) = &self.status().take_over {

@@ -37,9 +37,9 @@ use crate::error::from_failure;
 impl Cluster for Api {
     async fn member_list(&self, request: Request<MemberListRequest>) -> Result<Response<MemberListResponse>, Status> {
         let route = self.client_route(&request);
-        let (deadline, request) = self.admit(request)?;
+        let (timeout, request) = self.admit(request)?;
         if request.linearizable {
-            self.read_barrier(deadline).await?;
+            self.read_barrier(timeout).await?;
         }
         let members = self.members(&self.latest_configuration()?, route);
         // etcd's membership responses carry no revision.
@@ -49,10 +49,10 @@ impl Cluster for Api {
 
     async fn member_add(&self, request: Request<MemberAddRequest>) -> Result<Response<MemberAddResponse>, Status> {
         let route = self.client_route(&request);
-        let (deadline, request) = self.admit(request)?;
+        let (timeout, request) = self.admit(request)?;
         let peer = PeerUrl::parse(&request.peer_ur_ls)?;
         let (changed, node) = self
-            .change(deadline, ChangeKind::Add, |proposal| {
+            .change(timeout, ChangeKind::Add, |proposal| {
                 let taken = |address: &str| proposal.members.iter().any(|member| member.address == address);
                 if taken(&peer.address) {
                     return Err(Status::failed_precondition("etcdserver: Peer URLs already exists"));
@@ -81,9 +81,9 @@ impl Cluster for Api {
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
         let route = self.client_route(&request);
-        let (deadline, request) = self.admit(request)?;
+        let (timeout, request) = self.admit(request)?;
         let (changed, ()) = self
-            .change(deadline, ChangeKind::Other, |proposal| {
+            .change(timeout, ChangeKind::Other, |proposal| {
                 find_member(proposal, request.id)?;
                 proposal.members.retain(|member| member.node.0 != request.id);
                 Ok(())
@@ -100,10 +100,10 @@ impl Cluster for Api {
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
         let route = self.client_route(&request);
-        let (deadline, request) = self.admit(request)?;
+        let (timeout, request) = self.admit(request)?;
         let peer = PeerUrl::parse(&request.peer_ur_ls)?;
         let (changed, ()) = self
-            .change(deadline, ChangeKind::Other, |proposal| {
+            .change(timeout, ChangeKind::Other, |proposal| {
                 let member = find_member(proposal, request.id)?;
                 member.address.clone_from(&peer.address);
                 for (value, new) in [
@@ -129,9 +129,9 @@ impl Cluster for Api {
         request: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
         let route = self.client_route(&request);
-        let (deadline, request) = self.admit(request)?;
+        let (timeout, request) = self.admit(request)?;
         let (changed, ()) = self
-            .change(deadline, ChangeKind::Promote, |proposal| {
+            .change(timeout, ChangeKind::Promote, |proposal| {
                 let member = find_member(proposal, request.id)?;
                 if member.role != Role::Learner {
                     return Err(Status::failed_precondition(
@@ -186,16 +186,16 @@ impl Api {
     /// members are still the same.
     async fn change<T>(
         &self,
-        deadline: Duration,
+        timeout: Duration,
         kind: ChangeKind,
         change: impl Fn(&mut Proposal) -> Result<T, Status>,
     ) -> Result<(Configuration, T), Status> {
-        let give_up_at = Instant::now() + deadline;
+        let give_up_at = Instant::now() + timeout;
         let mut rejected: Option<(Configuration, RequestError)> = None;
         loop {
-            let deadline = give_up_at.saturating_duration_since(Instant::now());
+            let timeout = give_up_at.saturating_duration_since(Instant::now());
             // The barrier ensures that the change is based on the latest acknowledged configuration.
-            self.read_barrier(deadline).await?;
+            self.read_barrier(timeout).await?;
             self.check_auth_unchanged()?;
             let present = self.latest_configuration()?;
             if let Some((_, failure)) = rejected.filter(|(before, _)| before.members() != present.members()) {
@@ -206,7 +206,7 @@ impl Api {
             let output = change(&mut proposal)?;
             let next = checked_configuration(&present, proposal.members, &self.status())?;
             let requests = &self.inner.requests;
-            let outcome = match requests.assess_reconfiguration(&next, false, deadline).await {
+            let outcome = match requests.assess_reconfiguration(&next, false, timeout).await {
                 Ok(assessed) => {
                     admit(&assessed).map_err(|refusal| refusal_error(&refusal, kind, &self.status()))?;
                     let lock = match assessed.lock.confirm().await {
@@ -218,8 +218,8 @@ impl Api {
                         Err(lost) => return Err(change_error(lost, kind, &self.status())),
                     };
                     self.check_auth_unchanged()?;
-                    let deadline = give_up_at.saturating_duration_since(Instant::now());
-                    lock.hold_during(requests.reconfigure(next.clone(), RiskWaivers::NONE, deadline))
+                    let timeout = give_up_at.saturating_duration_since(Instant::now());
+                    lock.hold_during(requests.reconfigure(next.clone(), RiskWaivers::NONE, timeout))
                         .await
                 }
                 Err(failure) => Err(failure),

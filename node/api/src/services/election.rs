@@ -24,8 +24,8 @@ type LeaderStream = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + 
 #[tonic::async_trait]
 impl Election for Api {
     async fn campaign(&self, request: Request<CampaignRequest>) -> Result<Response<CampaignResponse>, Status> {
-        let (deadline, CampaignRequest { name, lease, value }) = self.admit(request)?;
-        let Some((place, revision)) = self.acquire(&name, lease, Some(&value), deadline).await? else {
+        let (timeout, CampaignRequest { name, lease, value }) = self.admit(request)?;
+        let Some((place, revision)) = self.acquire(&name, lease, Some(&value), timeout).await? else {
             return Err(Status::unknown("election: session is expired"));
         };
         let leader = LeaderKey {
@@ -41,17 +41,17 @@ impl Election for Api {
     }
 
     async fn proclaim(&self, request: Request<ProclaimRequest>) -> Result<Response<ProclaimResponse>, Status> {
-        let (deadline, ProclaimRequest { leader, value }) = self.admit(request)?;
+        let (timeout, ProclaimRequest { leader, value }) = self.admit(request)?;
         let leader = require_leader_key(leader)?;
-        let revision = self.update_candidate(&leader, value, deadline).await?;
+        let revision = self.update_candidate(&leader, value, timeout).await?;
         Ok(Response::new(ProclaimResponse {
             header: Some(self.header(revision)),
         }))
     }
 
     async fn leader(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderResponse>, Status> {
-        let (deadline, LeaderRequest { name }) = self.admit(request)?;
-        self.read_barrier(deadline).await?;
+        let (timeout, LeaderRequest { name }) = self.admit(request)?;
+        self.read_barrier(timeout).await?;
         let (leader, revision) = self.first_in_queue(&name).await?;
         self.check_may_respond()?;
         let leader = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
@@ -66,8 +66,8 @@ impl Election for Api {
     async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderStream>, Status> {
         let mut auth = self.stream_auth_for_observer(&request, &request.get_ref().name);
         let needs_leader = needs_leader(request.metadata());
-        let (deadline, LeaderRequest { name }) = self.admit(request)?;
-        self.read_barrier(deadline).await?;
+        let (timeout, LeaderRequest { name }) = self.admit(request)?;
+        self.read_barrier(timeout).await?;
         self.check_may_respond()?;
         // The key and modification revision of the last leader that was sent.
         let last_sent: Option<(Bytes, i64)> = None;
@@ -92,9 +92,9 @@ impl Election for Api {
     }
 
     async fn resign(&self, request: Request<ResignRequest>) -> Result<Response<ResignResponse>, Status> {
-        let (deadline, ResignRequest { leader }) = self.admit(request)?;
+        let (timeout, ResignRequest { leader }) = self.admit(request)?;
         let LeaderKey { key, rev, .. } = require_leader_key(leader)?;
-        let revision = self.dequeue(created_at(&key, rev), deadline).await?;
+        let revision = self.dequeue(created_at(&key, rev), timeout).await?;
         Ok(Response::new(ResignResponse {
             header: Some(self.header(revision)),
         }))
@@ -107,9 +107,9 @@ fn require_leader_key(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {
 
 impl Api {
     /// Updates a candidate's value, if its key still exists.
-    async fn update_candidate(&self, leader: &LeaderKey, value: Bytes, deadline: Duration) -> Result<Revision, Status> {
+    async fn update_candidate(&self, leader: &LeaderKey, value: Bytes, timeout: Duration) -> Result<Revision, Status> {
         let turn = self
-            .throttle(RequestCost::Write(leader.key.len() + value.len()), deadline)
+            .throttle(RequestCost::Write(leader.key.len() + value.len()), timeout)
             .await?;
         let put = Put {
             key: leader.key.clone(),

@@ -97,12 +97,12 @@ impl Api {
         let until = read_deadline(request.metadata());
         let _memory = RequestReservation::of(&request);
         let client = self.client_budget(&request);
-        let (deadline, request) = self.admit(request)?;
+        let (timeout, request) = self.admit(request)?;
         let (serializable, asked) = (request.serializable, request.revision);
         let range = convert::range(request).map_err(from_kv_error)?;
         validate_range(&range).map_err(from_kv_error)?;
         let mut timer = self.timer("Range", range.key.len() + range.range_end.len());
-        let throttle = self.throttle(RequestCost::Read, deadline).await?;
+        let throttle = self.throttle(RequestCost::Read, timeout).await?;
         timer.enter(RequestStage::Consensus);
         self.wait_for_read(serializable, asked, throttle.remaining).await?;
         timer.enter(RequestStage::Read);
@@ -115,9 +115,9 @@ impl Api {
         let memory = RequestReservation::of(&request);
         let has_reads = request.get_ref().prev_kv;
         let reader = has_reads.then(|| (self.client_budget(&request), read_deadline(request.metadata())));
-        let (deadline, request) = self.admit(request)?;
+        let (timeout, request) = self.admit(request)?;
         let (revision, reply, reads) = self
-            .propose(ClientOperation::Put, convert::put(request), memory.as_ref(), deadline)
+            .propose(ClientOperation::Put, convert::put(request), memory.as_ref(), timeout)
             .await?;
         let Some((reads, (client, until))) = reads.zip(reader) else {
             return Ok(Response::new(convert::put_response(self.header(revision), reply)));
@@ -132,10 +132,10 @@ impl Api {
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let memory = RequestReservation::of(&request);
         let (client, until) = (self.client_budget(&request), read_deadline(request.metadata()));
-        let (deadline, request) = self.admit(request)?;
+        let (timeout, request) = self.admit(request)?;
         let delete = convert::delete_range(request);
         let (revision, reply, reads) = self
-            .propose(ClientOperation::Delete, delete, memory.as_ref(), deadline)
+            .propose(ClientOperation::Delete, delete, memory.as_ref(), timeout)
             .await?;
         let Some(reads) = reads else {
             return Ok(Response::new(convert::delete_range_response(
@@ -149,14 +149,14 @@ impl Api {
     async fn serve_txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let memory = RequestReservation::of(&request);
         let (client, until) = (self.client_budget(&request), read_deadline(request.metadata()));
-        let (deadline, request) = self.admit(request)?;
+        let (timeout, request) = self.admit(request)?;
         let (serializable, asked) = (is_serializable(&request), max_requested_revision(&request));
         let bytes = prost::Message::encoded_len(&request);
         let txn = convert::txn(request)?;
         if txn.is_read_only() {
             validate_txn(&txn, self.inner.limits).map_err(from_kv_error)?;
             let mut timer = self.timer("Txn", bytes);
-            let throttle = self.throttle(RequestCost::Read, deadline).await?;
+            let throttle = self.throttle(RequestCost::Read, timeout).await?;
             timer.enter(RequestStage::Consensus);
             self.wait_for_read(serializable, asked, throttle.remaining).await?;
             timer.enter(RequestStage::Read);
@@ -165,7 +165,7 @@ impl Api {
             return Ok(response);
         }
         let (revision, reply, reads) = self
-            .propose(ClientOperation::Txn, txn, memory.as_ref(), deadline)
+            .propose(ClientOperation::Txn, txn, memory.as_ref(), timeout)
             .await?;
         let Some(reads) = reads else {
             return Ok(Response::new(convert::txn_response(self.header(revision), reply)));
@@ -176,10 +176,10 @@ impl Api {
     /// Compacts the store on every node. With `physical`, the call also waits until this node has removed the old
     /// versions. As in etcd, only the client's deadline limits that wait.
     async fn serve_compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
-        let (deadline, CompactionRequest { revision: at, physical }) = self.admit(request)?;
-        self.confirm_auth_disabled(deadline).await?;
+        let (timeout, CompactionRequest { revision: at, physical }) = self.admit(request)?;
+        self.confirm_auth_disabled(timeout).await?;
         let compact = Compact { revision: at };
-        let (revision, (), _) = self.propose(ClientOperation::Compact, compact, None, deadline).await?;
+        let (revision, (), _) = self.propose(ClientOperation::Compact, compact, None, timeout).await?;
         if physical {
             let swept = self
                 .inner
@@ -199,7 +199,7 @@ impl Api {
     /// revoked, or if the client requires a leader and there is no leader with a quorum.
     pub(crate) fn admit<T>(&self, request: Request<T>) -> Result<(Duration, T), Status> {
         let metadata: &MetadataMap = request.metadata();
-        let deadline = deadline::request_timeout(metadata, self.inner.default_deadline);
+        let timeout = deadline::request_timeout(metadata, self.inner.default_timeout);
         if self.status().is_excluded() {
             // A removed etcd member returns the same error, which makes clients use other nodes.
             return Err(Status::unavailable("etcdserver: server stopped"));
@@ -207,25 +207,25 @@ impl Api {
         if needs_leader(metadata) && !self.status().has_healthy_leader() {
             return Err(Status::unavailable("etcdserver: no leader"));
         }
-        Ok((deadline, request.into_inner()))
+        Ok((timeout, request.into_inner()))
     }
 
     /// Waits until the keyspace's throttle admits a request of the given cost.
-    pub(crate) async fn throttle(&self, cost: RequestCost, deadline: Duration) -> Result<AdmissionPermit<'_>, Status> {
-        let admitted = self.share.admit(cost, deadline).await;
+    pub(crate) async fn throttle(&self, cost: RequestCost, timeout: Duration) -> Result<AdmissionPermit<'_>, Status> {
+        let admitted = self.share.admit(cost, timeout).await;
         admitted.map_err(|failure| from_failure(failure, &self.status()))
     }
 
     /// Waits until the local state is recent enough for a read. `asked` is the revision that the read requests
     /// explicitly, or 0.
-    pub(crate) async fn wait_for_read(&self, serializable: bool, asked: i64, deadline: Duration) -> Result<(), Status> {
+    pub(crate) async fn wait_for_read(&self, serializable: bool, asked: i64, timeout: Duration) -> Result<(), Status> {
         if !serializable {
-            return self.read_barrier(deadline).await;
+            return self.read_barrier(timeout).await;
         }
         if asked > self.inner.store.revision().0 {
             // The client may have seen this revision on a node that is ahead of this node, so catch up first. If the
             // revision still does not exist afterwards, the read fails with the usual error.
-            let _ = self.read_barrier(deadline).await;
+            let _ = self.read_barrier(timeout).await;
         }
         self.check_state_readable()?;
         if self.must_compare_users() {
@@ -246,8 +246,8 @@ impl Api {
     }
 
     /// Waits until the local state is recent enough for a linearizable read.
-    pub(crate) async fn read_barrier(&self, deadline: Duration) -> Result<(), Status> {
-        let read_barrier = self.inner.requests.read_barrier(deadline).await;
+    pub(crate) async fn read_barrier(&self, timeout: Duration) -> Result<(), Status> {
+        let read_barrier = self.inner.requests.read_barrier(timeout).await;
         read_barrier
             .map(|_slot| ())
             .map_err(|failure| from_read_failure(failure, &self.status()))

@@ -33,8 +33,8 @@ type KeepAliveStream = Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, 
 #[tonic::async_trait]
 impl Lease for Api {
     async fn lease_grant(&self, request: Request<LeaseGrantRequest>) -> Result<Response<LeaseGrantResponse>, Status> {
-        let (deadline, LeaseGrantRequest { ttl, id }) = self.admit(request)?;
-        let (revision, id, ttl) = self.grant(id, ttl, deadline).await?;
+        let (timeout, LeaseGrantRequest { ttl, id }) = self.admit(request)?;
+        let (revision, id, ttl) = self.grant(id, ttl, timeout).await?;
         Ok(Response::new(LeaseGrantResponse {
             header: Some(self.header(revision)),
             id,
@@ -47,14 +47,14 @@ impl Lease for Api {
         &self,
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
-        let (deadline, LeaseRevokeRequest { id }) = self.admit(request)?;
+        let (timeout, LeaseRevokeRequest { id }) = self.admit(request)?;
         // Check that the lease exists before proposing its revocation. A node that runs a version without leases would
         // shut down on applying the unknown command.
-        self.read_barrier(deadline).await?;
+        self.read_barrier(timeout).await?;
         if !self.inner.leases.table.contains(id) {
             return Err(from_kv_error(KvError::LeaseNotFound));
         }
-        let (revision, ()) = self.propose_unmetered(LeaseRevoke { id }, deadline).await?;
+        let (revision, ()) = self.propose_unmetered(LeaseRevoke { id }, timeout).await?;
         Ok(Response::new(LeaseRevokeResponse {
             header: Some(self.header(revision)),
         }))
@@ -86,10 +86,10 @@ impl Lease for Api {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        let (deadline, LeaseTimeToLiveRequest { id, keys: with_keys }) = self.admit(request)?;
+        let (timeout, LeaseTimeToLiveRequest { id, keys: with_keys }) = self.admit(request)?;
         let authorize = || ready(self.check_auth_unchanged());
-        let query = |version| self.inner.leases.client.time_to_live(id, version, deadline);
-        let left = self.query_with_current_users(deadline, authorize, query).await?;
+        let query = |version| self.inner.leases.client.time_to_live(id, version, timeout);
+        let left = self.query_with_current_users(timeout, authorize, query).await?;
         let header = Some(self.header(self.inner.store.revision()));
         let Some((granted_ttl, ttl)) = left else {
             return Ok(Response::new(LeaseTimeToLiveResponse {
@@ -100,7 +100,7 @@ impl Lease for Api {
             }));
         };
         let keys = if with_keys {
-            self.read_barrier(deadline).await?;
+            self.read_barrier(timeout).await?;
             self.keys_of_lease(id).await?
         } else {
             Vec::new()
@@ -119,8 +119,8 @@ impl Lease for Api {
         &self,
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
-        let (deadline, _) = self.admit(request)?;
-        self.read_barrier(deadline).await?;
+        let (timeout, _) = self.admit(request)?;
+        self.read_barrier(timeout).await?;
         let leases = self.inner.leases.table.ids();
         self.check_may_respond()?;
         Ok(Response::new(LeaseLeasesResponse {
@@ -132,7 +132,7 @@ impl Lease for Api {
 
 impl Api {
     /// Grants a lease, with a random id if `id` is 0; returns its id and its time to live in seconds.
-    pub(crate) async fn grant(&self, id: i64, ttl: i64, deadline: Duration) -> Result<(Revision, i64, i64), Status> {
+    pub(crate) async fn grant(&self, id: i64, ttl: i64, timeout: Duration) -> Result<(Revision, i64, i64), Status> {
         if ttl > LeaseGrant::MAX_TTL {
             return Err(from_kv_error(KvError::LeaseTtlTooLarge));
         }
@@ -140,7 +140,7 @@ impl Api {
         let ttl = ttl.max(self.inner.leases.min_ttl);
         loop {
             let name = if id == 0 { random_lease_id() } else { id };
-            match self.propose_unmetered(LeaseGrant { id: name, ttl }, deadline).await {
+            match self.propose_unmetered(LeaseGrant { id: name, ttl }, timeout).await {
                 Ok((revision, (id, ttl))) => return Ok((revision, id, ttl)),
                 // The random id is already in use, which is very unlikely. Try another one.
                 Err(status) if id == 0 && is_kv_error(&status, KvError::LeaseExists) => {}
@@ -178,7 +178,7 @@ impl Api {
         let authorize = || self.authorize_keep_alive(auth, id);
         let query = |version| self.inner.leases.client.keep_alive(id, version);
         let ttl = self
-            .query_with_current_users(self.inner.default_deadline, authorize, query)
+            .query_with_current_users(self.inner.default_timeout, authorize, query)
             .await?;
         Ok(LeaseKeepAliveResponse {
             header,

@@ -10,8 +10,8 @@ use crate::Api;
 #[tonic::async_trait]
 impl Lock for Api {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
-        let (deadline, LockRequest { name, lease }) = self.admit(request)?;
-        let Some((place, revision)) = self.acquire(&name, lease, None, deadline).await? else {
+        let (timeout, LockRequest { name, lease }) = self.admit(request)?;
+        let Some((place, revision)) = self.acquire(&name, lease, None, timeout).await? else {
             return Err(Status::unknown("mutex: session is expired"));
         };
         Ok(Response::new(LockResponse {
@@ -21,13 +21,13 @@ impl Lock for Api {
     }
 
     async fn unlock(&self, request: Request<UnlockRequest>) -> Result<Response<UnlockResponse>, Status> {
-        let (deadline, UnlockRequest { key }) = self.admit(request)?;
+        let (timeout, UnlockRequest { key }) = self.admit(request)?;
         let delete = DeleteRange {
             key,
             ..DeleteRange::default()
         };
         self.share.count_write();
-        let (revision, _) = self.propose_unmetered(delete, deadline).await?;
+        let (revision, _) = self.propose_unmetered(delete, timeout).await?;
         Ok(Response::new(UnlockResponse {
             header: Some(self.header(revision)),
         }))

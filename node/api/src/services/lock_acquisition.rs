@@ -32,13 +32,13 @@ impl Api {
         name: &Bytes,
         lease: i64,
         value: Option<&Bytes>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<Option<(LockEntry, Revision)>, Status> {
         loop {
             let entry = self
-                .enqueue(name, lease, value.cloned().unwrap_or_default(), deadline)
+                .enqueue(name, lease, value.cloned().unwrap_or_default(), timeout)
                 .await?;
-            match self.wait_until_first(&entry, value, deadline).await? {
+            match self.wait_until_first(&entry, value, timeout).await? {
                 WaitOutcome::First(revision) => return Ok(Some((entry, revision))),
                 WaitOutcome::Deleted => return Ok(None),
                 WaitOutcome::NotTakenOver => {}
@@ -51,14 +51,14 @@ impl Api {
         &self,
         entry: &LockEntry,
         value: Option<&Bytes>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<WaitOutcome, Status> {
         let mut written = entry.existing.is_none().then_some(entry.revision);
         if let Some(existing) = &entry.existing
             && (value.is_some_and(|value| *value != existing.value)
                 || self.may_be_cleaned_up(entry, existing.mod_revision).await?)
         {
-            let Some(Revision(revision)) = self.take_over(entry, value, deadline).await? else {
+            let Some(Revision(revision)) = self.take_over(entry, value, timeout).await? else {
                 return Ok(WaitOutcome::NotTakenOver);
             };
             written = Some(revision);
@@ -77,7 +77,7 @@ impl Api {
                 if Some(own.mod_revision) != written && self.may_be_cleaned_up(entry, own.mod_revision).await? =>
             {
                 // The value stays, because a later call may have proclaimed a newer one.
-                self.take_over(entry, None, deadline).await?
+                self.take_over(entry, None, timeout).await?
             }
             (own, revision) => own.map(|_| revision),
         };
@@ -99,7 +99,7 @@ impl Api {
         &self,
         entry: &LockEntry,
         value: Option<&Bytes>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<Option<Revision>, Status> {
         let put = Put {
             key: entry.key.clone(),
@@ -114,7 +114,7 @@ impl Api {
             failure: vec![],
         };
         self.share.count_write();
-        let (revision, reply) = self.propose_unmetered(txn, deadline).await?;
+        let (revision, reply) = self.propose_unmetered(txn, timeout).await?;
         Ok(reply.succeeded.then_some(revision))
     }
 }
@@ -141,7 +141,7 @@ impl Drop for DequeueGuard<'_> {
         runtime.spawn(async move {
             let leave = |api: Api| {
                 let condition = is_unchanged.clone();
-                async move { api.dequeue(condition, api.inner.default_deadline).await }
+                async move { api.dequeue(condition, api.inner.default_timeout).await }
             };
             // If the deletion fails, the key is deleted when its lease expires.
             let _ = api.run_as_node(leave).await;

@@ -84,15 +84,15 @@ impl Api {
         name: &Bytes,
         lease: i64,
         value: Bytes,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<LockEntry, Status> {
         // Throttle before granting the lease, so that a rejected request leaves no lease behind.
         let turn = self
-            .throttle(RequestCost::Write(name.len() + value.len()), deadline)
+            .throttle(RequestCost::Write(name.len() + value.len()), timeout)
             .await?;
-        let deadline = turn.remaining;
+        let timeout = turn.remaining;
         let lease = match lease {
-            0 => self.grant(0, DEFAULT_LEASE_TTL, deadline).await?.1,
+            0 => self.grant(0, DEFAULT_LEASE_TTL, timeout).await?.1,
             lease => lease,
         };
         let prefix = prefix(name);
@@ -108,7 +108,7 @@ impl Api {
             success: vec![Op::Put(put)],
             failure: vec![Op::Range(get(key.clone()))],
         };
-        let (Revision(now), reply) = self.propose_unmetered(txn, deadline).await?;
+        let (Revision(now), reply) = self.propose_unmetered(txn, timeout).await?;
         let existing = match reply.responses.into_iter().next().map(|response| response.result) {
             Some(OpResult::Range(existing)) => existing.kvs.into_iter().next(),
             _ => None,
@@ -161,7 +161,7 @@ impl Api {
     }
 
     /// Deletes the queue entry that `condition` compares, if the condition holds.
-    pub(crate) async fn dequeue(&self, condition: Compare, deadline: Duration) -> Result<Revision, Status> {
+    pub(crate) async fn dequeue(&self, condition: Compare, timeout: Duration) -> Result<Revision, Status> {
         let delete = DeleteRange {
             key: condition.key.clone(),
             ..DeleteRange::default()
@@ -172,7 +172,7 @@ impl Api {
             failure: vec![],
         };
         self.share.count_write();
-        Ok(self.propose_unmetered(txn, deadline).await?.0)
+        Ok(self.propose_unmetered(txn, timeout).await?.0)
     }
 
     /// Waits until the queue `name` changes after `revision`.

@@ -74,7 +74,7 @@ impl Maintenance for Api {
     /// once there is space.
     async fn alarm(&self, request: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
         let (
-            deadline,
+            timeout,
             AlarmRequest {
                 action,
                 member_id,
@@ -87,7 +87,7 @@ impl Maintenance for Api {
             .map_err(|_| Status::invalid_argument("synod: the alarm must be NONE, NOSPACE or CORRUPT"))?;
         if Api::status(self).leader.is_some() {
             // If the barrier fails, the possibly stale alarms are returned anyway.
-            let _ = self.read_barrier(deadline).await;
+            let _ = self.read_barrier(timeout).await;
         }
         let changed = match (action, to_alarm(kind)) {
             (AlarmAction::Get, _) => self.alarms_of(kind),
@@ -100,7 +100,7 @@ impl Maintenance for Api {
                     member: member_id,
                 };
                 // The response includes a raised alarm even if it was already active.
-                let changed = self.change_alarm(change, deadline).await?;
+                let changed = self.change_alarm(change, timeout).await?;
                 let listed = (changed || change.raise).then(|| alarm_member(alarm, member_id));
                 listed.into_iter().collect()
             }
@@ -125,8 +125,8 @@ impl Maintenance for Api {
     /// Returns a hash of this member's current content. Members that have applied the same slots return the same hash.
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
         let until = read_deadline(request.metadata());
-        let (deadline, HashRequest {}) = self.admit(request)?;
-        self.confirm_authorized(deadline).await?;
+        let (timeout, HashRequest {}) = self.admit(request)?;
+        self.confirm_authorized(timeout).await?;
         let hash = self.hash_at(0, until).await?;
         Ok(Response::new(HashResponse {
             header: Some(self.header(hash.now)),
@@ -138,8 +138,8 @@ impl Maintenance for Api {
     /// same hash.
     async fn hash_kv(&self, request: Request<HashKvRequest>) -> Result<Response<HashKvResponse>, Status> {
         let until = read_deadline(request.metadata());
-        let (deadline, HashKvRequest { revision }) = self.admit(request)?;
-        self.confirm_authorized(deadline).await?;
+        let (timeout, HashKvRequest { revision }) = self.admit(request)?;
+        self.confirm_authorized(timeout).await?;
         let hash = self.hash_at(revision, until).await?;
         Ok(Response::new(HashKvResponse {
             header: Some(self.header(hash.now)),
@@ -156,10 +156,10 @@ impl Maintenance for Api {
     async fn snapshot(&self, request: Request<SnapshotRequest>) -> Result<Response<SnapshotStream>, Status> {
         let mut auth = self.stream_auth_for_root(&request);
         let native = wants_native_format(request.metadata());
-        let (deadline, SnapshotRequest {}) = self.admit(request)?;
+        let (timeout, SnapshotRequest {}) = self.admit(request)?;
         self.check_state_readable()?;
-        self.confirm_authorized(deadline).await?;
-        self.confirm_backup(deadline).await?;
+        self.confirm_authorized(timeout).await?;
+        self.confirm_backup(timeout).await?;
         let mut receiver = self.stream_state(native)?;
         // Wait for the first chunk, by which time the snapshot has been taken. The check below then sees permissions
         // that are at least as new as the snapshot.
@@ -173,10 +173,10 @@ impl Maintenance for Api {
     /// Transfers leadership to another member. Only the leader accepts this call. Unlike in etcd, a target of 0 selects
     /// the best member.
     async fn move_leader(&self, request: Request<MoveLeaderRequest>) -> Result<Response<MoveLeaderResponse>, Status> {
-        let (deadline, MoveLeaderRequest { target_id: target }) = self.admit(request)?;
+        let (timeout, MoveLeaderRequest { target_id: target }) = self.admit(request)?;
         let to = (target != 0).then_some(NodeId(target));
-        self.confirm_authorized(deadline).await?;
-        match self.inner.requests.transfer_leadership(to, deadline).await {
+        self.confirm_authorized(timeout).await?;
+        match self.inner.requests.transfer_leadership(to, timeout).await {
             Ok(_) => Ok(Response::new(MoveLeaderResponse {
                 header: Some(self.header(self.inner.store.revision())),
             })),
@@ -232,7 +232,7 @@ impl Api {
     }
 
     /// Raises or clears an alarm, and returns whether its state changed.
-    async fn change_alarm(&self, change: AlarmChange, deadline: Duration) -> Result<bool, Status> {
+    async fn change_alarm(&self, change: AlarmChange, timeout: Duration) -> Result<bool, Status> {
         let AlarmChange { raise, alarm, member } = change;
         if !raise && !self.inner.store.alarms().0.contains(&(alarm, member)) {
             // The alarm is not raised, so there is nothing to propose. This also protects nodes that run a version
@@ -240,7 +240,7 @@ impl Api {
             return Ok(false);
         }
         self.check_supported_by_all("alarms")?;
-        let (_, changed) = self.propose_unmetered(change, deadline).await?;
+        let (_, changed) = self.propose_unmetered(change, timeout).await?;
         Ok(changed)
     }
 

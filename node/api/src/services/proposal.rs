@@ -71,17 +71,17 @@ impl Api {
         operation: ClientOperation,
         proposal: P,
         reservation: Option<&RequestReservation>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<(Revision, P::Reply, Option<Box<DeferredReads>>), Status> {
         let command = proposal.command();
         validate(&command, self.inner.limits).map_err(from_kv_error)?;
-        self.check_space_for(&command, deadline).await?;
-        let deadline = self.check_client_ca(deadline).await?;
+        self.check_space_for(&command, timeout).await?;
+        let timeout = self.check_client_ca(timeout).await?;
         let payload = self.request_budget.memory.charge(self.encode(&command), reservation)?;
         // Drop the command, so that a large request is in memory only once while it waits.
         drop(command);
         let mut timer = self.timer(P::METHOD, payload.len());
-        let turn = self.throttle(RequestCost::Write(payload.len()), deadline).await?;
+        let turn = self.throttle(RequestCost::Write(payload.len()), timeout).await?;
         timer.enter(RequestStage::Consensus);
         let proposed = self.inner.requests.propose_deferring_reads(payload, turn.remaining);
         let forwarded = self.status().leader != Some(self.inner.identity.member);
@@ -95,24 +95,24 @@ impl Api {
     pub(crate) async fn propose_unmetered<P: ProposableCommand>(
         &self,
         proposal: P,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<(Revision, P::Reply), Status> {
         let command = proposal.command();
         validate(&command, self.inner.limits).map_err(from_kv_error)?;
-        self.check_space_for(&command, deadline).await?;
-        let deadline = self.check_client_ca(deadline).await?;
+        self.check_space_for(&command, timeout).await?;
+        let timeout = self.check_client_ca(timeout).await?;
         let payload = self.request_budget.memory.charge(self.encode(&command), None)?;
         let mut timer = self.timer(P::METHOD, payload.len());
         timer.enter(RequestStage::Consensus);
-        self.read_reply::<P>(self.inner.requests.propose(payload, deadline).await)
+        self.read_reply::<P>(self.inner.requests.propose(payload, timeout).await)
     }
 
-    /// U11: rejects a command while the keyspace is closed on this node. Returns the rest of `deadline`.
-    async fn check_client_ca(&self, deadline: Duration) -> Result<Duration, Status> {
+    /// U11: rejects a command while the keyspace is closed on this node. Returns the rest of `timeout`.
+    async fn check_client_ca(&self, timeout: Duration) -> Result<Duration, Status> {
         let Some(gate) = &self.client_ca_gate else {
-            return Ok(deadline);
+            return Ok(timeout);
         };
-        let remaining = gate.refresh(deadline).await;
+        let remaining = gate.refresh(timeout).await;
         gate.check()
             .map_err(|error| Status::unavailable(format!("synod: {error}")))?;
         remaining.map_err(|failure| from_read_failure(failure, &self.status()))

@@ -35,7 +35,7 @@ fn adds_accounts(command: &Command) -> bool {
 impl Api {
     /// Rejects a command that adds data while disks are full or the store is at its quota. Exceeding the quota also
     /// raises the alarm.
-    pub(crate) async fn check_space_for(&self, command: &Command, deadline: Duration) -> Result<(), Status> {
+    pub(crate) async fn check_space_for(&self, command: &Command, timeout: Duration) -> Result<(), Status> {
         let status = self.status();
         if command.adds_data() && (!status.disk.enough || commits_on_reserve(&status)) {
             return Err(from_kv_error(KvError::NoSpace));
@@ -45,7 +45,7 @@ impl Api {
         if quota == 0 || !is_limited || status.store_bytes.saturating_add(command.size() as u64) < quota {
             return Ok(());
         }
-        self.raise_no_space(deadline).await;
+        self.raise_no_space(timeout).await;
         Err(from_kv_error(KvError::NoSpace))
     }
 
@@ -66,7 +66,7 @@ impl Api {
         })
     }
 
-    async fn raise_no_space(&self, deadline: Duration) {
+    async fn raise_no_space(&self, timeout: Duration) {
         let (alarm, member) = (Alarm::NoSpace, self.inner.identity.member);
         let is_raised = self.inner.store.alarms().0.contains(&(alarm, member));
         if is_raised || self.check_supported_by_all("alarms").is_err() {
@@ -75,7 +75,7 @@ impl Api {
         let raise = true;
         let change = Command::Alarm(AlarmChange { raise, alarm, member });
         // If this fails, the next request that exceeds the quota raises the alarm.
-        let applied = self.inner.requests.propose(self.encode(&change), deadline).await;
+        let applied = self.inner.requests.propose(self.encode(&change), timeout).await;
         if applied.is_ok_and(|applied| applied.result.is_ok()) {
             Event::automatic("alarm.change", "the store has reached its quota")
                 .keyspace(&self.keyspace)

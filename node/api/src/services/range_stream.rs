@@ -55,13 +55,13 @@ impl Api {
         let client = self.client_budget(&request);
         let asked = request.get_ref();
         let auth = self.stream_auth_for_range(&request, &asked.key, &asked.range_end);
-        let (deadline, request) = self.admit(request)?;
+        let (timeout, request) = self.admit(request)?;
         let (serializable, revision) = (request.serializable, request.revision);
         let range = convert::range(request).map_err(from_kv_error)?;
         validate_range(&range).map_err(from_kv_error)?;
         check_supported(&range)?;
         let mut timer = self.timer("RangeStream", range.key.len() + range.range_end.len());
-        let turn = self.throttle(RequestCost::Read, deadline).await?;
+        let turn = self.throttle(RequestCost::Read, timeout).await?;
         timer.enter(RequestStage::Consensus);
         self.wait_for_read(serializable, revision, turn.remaining).await?;
         timer.enter(RequestStage::Read);
@@ -96,7 +96,7 @@ impl Api {
         let begun = Instant::now();
         let rest = try_unfold((rest, auth), move |(rest, mut auth)| async move {
             let Some(cursor) = rest else { return Ok(None) };
-            cursor.api.check_may_continue(begun, deadline).await?;
+            cursor.api.check_may_continue(begun, timeout).await?;
             let (chunk, rest) = cursor.next().await?;
             auth.check().map(|()| Some((chunk, (rest, auth))))
         });

@@ -36,12 +36,12 @@ impl Api {
     /// Runs a read barrier before the backup of a migrated keyspace. Such a backup may be used for a rollback, so it
     /// must contain every acknowledged write. The barrier is always required, because a partitioned node cannot know
     /// whether a rollback is in progress.
-    pub(crate) async fn confirm_backup(&self, deadline: Duration) -> Result<(), Status> {
+    pub(crate) async fn confirm_backup(&self, timeout: Duration) -> Result<(), Status> {
         if !self.may_be_rolled_back() {
             return Ok(());
         }
         // Do not return UNAVAILABLE, because etcdctl would then retry for minutes.
-        self.read_barrier(deadline).await.map_err(|refusal| {
+        self.read_barrier(timeout).await.map_err(|refusal| {
             Status::failed_precondition(format!(
                 "synod: no quorum confirms that this member has every acknowledged write ({}): try another member. If no member has a quorum, \
                  `synod snapshot save --keyspace NAME` saves this member's local state",

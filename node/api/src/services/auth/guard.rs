@@ -188,9 +188,9 @@ impl Api {
 
     /// Runs a read barrier and then [`Api::check_auth_unchanged`]. The barrier is skipped while authentication is
     /// disabled, so that the call needs no quorum.
-    pub(crate) async fn confirm_authorized(&self, deadline: Duration) -> Result<(), Status> {
+    pub(crate) async fn confirm_authorized(&self, timeout: Duration) -> Result<(), Status> {
         if self.is_auth_enabled() {
-            self.read_barrier(deadline).await?;
+            self.read_barrier(timeout).await?;
         }
         self.check_users_usable()?;
         self.check_auth_unchanged()
@@ -198,8 +198,8 @@ impl Api {
 
     /// Tries to apply all changes of users and roles before a request is denied, and returns whether it has. Fails if
     /// a full disk prevents that: the client must then ask another node, because this one may lag for a long time.
-    pub(crate) async fn catch_up_before_denial(&self, deadline: Duration) -> Result<bool, Status> {
-        match self.inner.requests.read_barrier(deadline).await {
+    pub(crate) async fn catch_up_before_denial(&self, timeout: Duration) -> Result<bool, Status> {
+        match self.inner.requests.read_barrier(timeout).await {
             Err(full @ RequestError::Refused(RejectionReason::NoSpace)) => Err(from_read_failure(full, &self.status())),
             result => Ok(result.is_ok()),
         }
@@ -211,19 +211,17 @@ impl Api {
         if !self.status().needs_snapshot() {
             return Ok(());
         }
-        let deadline = self.inner.default_deadline;
+        let timeout = self.inner.default_timeout;
         let authorize = || ready(self.check_auth_unchanged());
-        let query = |version| auth_query::send(&self.inner.requests, version, Bytes::new(), deadline);
-        self.query_with_current_users(deadline, authorize, query)
-            .await
-            .map(drop)
+        let query = |version| auth_query::send(&self.inner.requests, version, Bytes::new(), timeout);
+        self.query_with_current_users(timeout, authorize, query).await.map(drop)
     }
 
     /// U3: runs `authorize` against the local state, and then sends `query` to the leader. If the leader has other users
     /// or roles, this node catches up and repeats both.
     pub(crate) async fn query_with_current_users<T, A, Q>(
         &self,
-        deadline: Duration,
+        timeout: Duration,
         authorize: impl Fn() -> A,
         query: impl Fn(Option<AuthVersion>) -> Q,
     ) -> Result<T, Status>
@@ -240,7 +238,7 @@ impl Api {
                 if self.status().needs_snapshot() {
                     return Err(state_unavailable());
                 }
-                self.read_barrier(deadline).await?;
+                self.read_barrier(timeout).await?;
             }
             // Read the version first, so that it is not newer than the users that `authorize` sees.
             let version = AuthVersion::of(&self.inner.store.auth());
@@ -257,11 +255,11 @@ impl Api {
     /// If the request has no authenticated user, confirms with a read barrier that authentication is still disabled.
     /// This is needed for commands that nodes also propose on their own behalf, because the state machine accepts those
     /// commands without checking an auth revision.
-    pub(crate) async fn confirm_auth_disabled(&self, deadline: Duration) -> Result<(), Status> {
+    pub(crate) async fn confirm_auth_disabled(&self, timeout: Duration) -> Result<(), Status> {
         if self.auth_revision.is_some() {
             return Ok(());
         }
-        self.read_barrier(deadline).await?;
+        self.read_barrier(timeout).await?;
         self.check_may_respond()
     }
 
@@ -329,7 +327,7 @@ impl AuthGuard {
         leases: &[i64],
         check: impl Fn(&Principal<'_>) -> Result<(), Status>,
     ) -> Result<Option<AuthRevision>, Status> {
-        let deadline = deadline::request_timeout(metadata, self.api.inner.default_deadline);
+        let timeout = deadline::request_timeout(metadata, self.api.inner.default_timeout);
         let mut check_root = false;
         let result = self.check_locally(metadata, extensions, |asker| {
             check_root = asker.check_root().is_ok();
@@ -339,7 +337,7 @@ impl AuthGuard {
             // Another node may just have changed the user, password or permission, or disabled authentication. Catch
             // up and check again.
             Err(refused) if is_auth_error(&refused) && self.api.status().healthy => {
-                if !self.api.catch_up_before_denial(deadline).await? {
+                if !self.api.catch_up_before_denial(timeout).await? {
                     return Err(refused);
                 }
                 self.check_locally(metadata, extensions, &check)?
@@ -349,7 +347,7 @@ impl AuthGuard {
         if leases.is_empty() || check_root || result.is_none() {
             return Ok(result);
         }
-        self.api.read_barrier(deadline).await?;
+        self.api.read_barrier(timeout).await?;
         let mut keys = Vec::new();
         for lease in leases {
             keys.extend(self.api.keys_of_lease(*lease).await?);

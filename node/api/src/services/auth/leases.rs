@@ -29,7 +29,7 @@ impl Api {
             return Ok(());
         }
         // The permission may just have been granted, or the key deleted, and this node may not have applied that yet.
-        self.read_barrier(self.inner.default_deadline).await?;
+        self.read_barrier(self.inner.default_timeout).await?;
         require(self.can_access_lease_keys(user, Access::Write, vec![lease]).await?)
     }
 

@@ -79,9 +79,9 @@ impl Api {
     async fn check_password(&self, request: Request<AuthenticateRequest>) -> RpcResult<AuthenticateResponse> {
         let reached = request.extensions().get::<ConnectionInfo>();
         let address = reached.map(|reached| reached.remote.ip());
-        let (deadline, AuthenticateRequest { name, password }) = self.admit(request)?;
+        let (timeout, AuthenticateRequest { name, password }) = self.admit(request)?;
         for _ in 0..guard::MAX_ATTEMPTS {
-            if let Some(token) = self.try_issue_token(address, &name, &password, deadline).await? {
+            if let Some(token) = self.try_issue_token(address, &name, &password, timeout).await? {
                 let header = Some(self.header(self.inner.store.revision()));
                 return Ok(Response::new(AuthenticateResponse { header, token }));
             }
@@ -96,12 +96,12 @@ impl Api {
         address: Option<IpAddr>,
         name: &str,
         password: &str,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<Option<String>, Status> {
         // Enter the bounded queue before waiting for the read barrier. This limits the memory of waiting logins, whose
         // names and passwords can be as large as any message.
         let mut place = self.inner.passwords.enqueue(address, name)?;
-        place.run_unless_evicted(self.read_barrier(deadline)).await?;
+        place.run_unless_evicted(self.read_barrier(timeout)).await?;
         let auth = self.inner.store.auth();
         if !auth.enabled {
             return Err(Status::failed_precondition("etcdserver: authentication is not enabled"));
@@ -112,7 +112,7 @@ impl Api {
             let refused = "etcdserver: authentication failed, invalid user ID or password";
             return Err(Status::invalid_argument(refused));
         }
-        let current = self.ensure_signing_secret(deadline).await?;
+        let current = self.ensure_signing_secret(timeout).await?;
         let expires = guard::now().saturating_add(self.token_life.as_secs());
         let is_unchanged = current.enabled && password_hash(&current, name) == hash;
         Ok(is_unchanged.then(|| token::issue(&current, name, expires)))

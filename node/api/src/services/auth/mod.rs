@@ -139,17 +139,17 @@ impl Api {
         request: Request<M>,
         query: impl Fn(&Users, M, Option<ResponseHeader>) -> Result<R, Status>,
     ) -> RpcResult<R> {
-        let (deadline, message) = self.admit(request)?;
-        self.read_barrier(deadline).await?;
+        let (timeout, message) = self.admit(request)?;
+        self.read_barrier(timeout).await?;
         self.check_not_rolled_back()?;
         let header = Some(self.header(self.inner.store.revision()));
         query(&self.inner.store.auth(), message, header).map(Response::new)
     }
 
     /// Changes users or roles.
-    async fn change_users(&self, change: AuthChange, deadline: Duration) -> Result<ResponseHeader, Status> {
+    async fn change_users(&self, change: AuthChange, timeout: Duration) -> Result<ResponseHeader, Status> {
         self.check_supported_by_all("users")?;
-        let (revision, ()) = self.propose_unmetered(change, deadline).await?;
+        let (revision, ()) = self.propose_unmetered(change, timeout).await?;
         Ok(self.header(revision))
     }
 }
@@ -165,15 +165,15 @@ impl AuthGuard {
     ) -> RpcResult<R> {
         let change = &change;
         self.administer(request, |api, request| async move {
-            let (deadline, message) = api.admit(request)?;
+            let (timeout, message) = api.admit(request)?;
             let change = change(api.clone(), message).await?;
             // After a migration has been rolled back, an alarm blocks writes to keys, but not auth changes. Auth
             // changes therefore need their own check for a rollback.
             if api.may_be_rolled_back() {
-                api.read_barrier(deadline).await?;
+                api.read_barrier(timeout).await?;
                 api.check_not_rolled_back()?;
             }
-            let header = api.change_users(change, deadline).await?;
+            let header = api.change_users(change, timeout).await?;
             // If the change raced with a rollback, the backup that is returned to etcd may not contain the change.
             // Report an error that leaves the outcome unknown.
             let unknown = |_| Status::unavailable("etcdserver: server stopped");

@@ -23,7 +23,7 @@ pub(super) fn generate_secret() -> Result<Bytes, Status> {
 
 impl Api {
     /// Returns the users and roles, after creating a signing secret if there is none.
-    pub(super) async fn ensure_signing_secret(&self, deadline: Duration) -> Result<Arc<AuthState>, Status> {
+    pub(super) async fn ensure_signing_secret(&self, timeout: Duration) -> Result<Arc<AuthState>, Status> {
         let auth = self.inner.store.auth();
         if !auth.enabled || auth.signing_key().is_some() {
             return Ok(auth);
@@ -31,7 +31,7 @@ impl Api {
         let secret = generate_secret()?;
         let enable = |api: Api| {
             let secret = secret.clone();
-            async move { api.change_users(AuthChange::Enable { secret }, deadline).await }
+            async move { api.change_users(AuthChange::Enable { secret }, timeout).await }
         };
         self.run_as_node(enable).await?;
         Ok(self.inner.store.auth())

@@ -112,7 +112,7 @@ impl WatchResponseStream {
                         // and check again.
                         let api = self.api.clone();
                         let barrier =
-                            async move { api.catch_up_before_denial(api.inner.default_deadline).await.map(drop) };
+                            async move { api.catch_up_before_denial(api.inner.default_timeout).await.map(drop) };
                         self.defer(create, barrier);
                         return Ok(());
                     }
