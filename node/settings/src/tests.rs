@@ -95,8 +95,8 @@ fn whitespace_and_schemes_are_ignored() {
     assert_eq!(settings.node, NodeId(1));
     assert_eq!(settings.listen.clients.to_string(), "127.0.0.1:1");
     let member = settings.genesis.member(NodeId(2)).expect("there");
-    let said = [&member.region, &member.zone, &member.address];
-    assert_eq!(said, ["r", "r", "127.0.0.1:7402"]);
+    let actual = [&member.region, &member.zone, &member.address];
+    assert_eq!(actual, ["r", "r", "127.0.0.1:7402"]);
 }
 
 #[test]

@@ -45,6 +45,6 @@ async fn run_fails_if_a_node_is_unreachable_at_the_start() {
     let arguments = "bench put --threads 2 --clients 2 --total 2 --endpoints";
     let arguments: Vec<&str> = arguments.split(' ').chain([endpoints.as_str()]).collect();
     let done = synod(&cluster, &arguments).await;
-    let said = String::from_utf8_lossy(&done.stderr);
-    assert!(done.status.code() == Some(2) && said.contains(&lost), "{done:?}");
+    let text = String::from_utf8_lossy(&done.stderr);
+    assert!(done.status.code() == Some(2) && text.contains(&lost), "{done:?}");
 }

@@ -105,8 +105,8 @@ fn leader(address: &str) -> Option<u64> {
 /// Returns the output of `synod status` for one endpoint.
 fn overview(address: &str) -> Vec<String> {
     let asked = run_synod(&["status", "--endpoints", address]);
-    let said = String::from_utf8(asked.stdout).expect("text");
-    said.lines().map(str::to_owned).collect()
+    let text = String::from_utf8(asked.stdout).expect("text");
+    text.lines().map(str::to_owned).collect()
 }
 
 /// Starts a write load from clients that are given only one node's address.
@@ -183,14 +183,14 @@ fn demo_cluster_serves_etcdctl_and_survives_the_loss_of_its_leader() {
 
     // The demo waits for a common leader, but not until every pair of nodes is connected.
     until(|| {
-        let said = overview(pages[4]);
-        let rows = said
+        let text = overview(pages[4]);
+        let rows = text
             .iter()
             .filter(|line| line.contains("127.0.0.1:") && line.contains(" ok "));
         let summary =
             "writes work; a new leader can be elected; any 1 node may still be lost, but no region; no node is down";
-        let is_complete = said.first().is_some_and(|line| line == summary) && rows.count() == 5;
-        is_complete.then_some(()).ok_or(format!("{said:#?}"))
+        let is_complete = text.first().is_some_and(|line| line == summary) && rows.count() == 5;
+        is_complete.then_some(()).ok_or(format!("{text:#?}"))
     });
 
     // If a node of another region wins the first election, it transfers the leadership to the first region.

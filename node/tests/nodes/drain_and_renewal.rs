@@ -24,8 +24,8 @@ async fn drained_leader_steps_down_and_rejects_clients_but_still_votes() {
     let mut client = cluster.members[first].client().await.expect("the leader answers");
     client.put(put("before", "x")).await.expect("it is done");
 
-    let (done, said) = drain(&cluster.members[first]);
-    assert!(done && said.contains("no client is left"), "{said}\n{}", cluster.logs());
+    let (done, text) = drain(&cluster.members[first]);
+    assert!(done && text.contains("no client is left"), "{text}\n{}", cluster.logs());
     let drained = &cluster.members[first];
     let status = drained.status().await.expect("its pages are still there");
     assert!(status.draining && status.role != Role::Leader, "{status:?}");
@@ -45,8 +45,8 @@ async fn drained_leader_steps_down_and_rejects_clients_but_still_votes() {
     // Two of three are left, so nothing is chosen without the drained one's vote.
     let mut client = cluster.members[second].client().await.expect("the new leader answers");
     client.put(put("after", "x")).await.expect("it is done");
-    let (again, said) = drain(&cluster.members[first]);
-    assert!(again, "a second request gets the same answer: {said}");
+    let (again, text) = drain(&cluster.members[first]);
+    assert!(again, "a second request gets the same answer: {text}");
 
     cluster.members[first].signal(Signal::TERM);
     assert_eq!(
@@ -70,8 +70,8 @@ async fn drained_leader_steps_down_and_rejects_clients_but_still_votes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn drain_reports_that_no_other_node_can_lead() {
     let cluster = Cluster::start(1, "majority").await;
-    let (done, said) = drain(&cluster.members[0]);
-    assert!(!done && said.contains("no other node could take over"), "{said}");
+    let (done, text) = drain(&cluster.members[0]);
+    assert!(!done && text.contains("no other node could take over"), "{text}");
 }
 
 /// Waits until every node is connected to every other.

@@ -40,11 +40,11 @@ async fn local_drain_of_a_tls_node_needs_no_tls_options() {
     // The only node remains the leader, which the command reports after the drain.
     let drained = "no other node could take over";
     let begin = SystemTime::now();
-    let mut said = output_text(&run_synod(&drain));
-    while !said.contains(drained) && begin.elapsed().unwrap_or_default() < TIMEOUT {
-        said = output_text(&run_synod(&drain));
+    let mut message = output_text(&run_synod(&drain));
+    while !message.contains(drained) && begin.elapsed().unwrap_or_default() < TIMEOUT {
+        message = output_text(&run_synod(&drain));
     }
-    assert!(said.contains(drained), "{said}\n{}", cluster.logs());
+    assert!(message.contains(drained), "{message}\n{}", cluster.logs());
     let strict = output_text(&run_synod(&[
         "drain",
         "--linger",
@@ -64,11 +64,11 @@ async fn local_drain_of_a_tls_node_needs_no_tls_options() {
     let file = cluster.members[0].settings().display().to_string();
     let drain = ["drain", "--linger", "0s", "--settings", &file];
     let begin = SystemTime::now();
-    let mut said = output_text(&run_synod(&drain));
-    while !said.contains(drained) && begin.elapsed().unwrap_or_default() < TIMEOUT {
-        said = output_text(&run_synod(&drain));
+    let mut message = output_text(&run_synod(&drain));
+    while !message.contains(drained) && begin.elapsed().unwrap_or_default() < TIMEOUT {
+        message = output_text(&run_synod(&drain));
     }
-    assert!(said.contains(drained), "{said}\n{}", cluster.logs());
+    assert!(message.contains(drained), "{message}\n{}", cluster.logs());
 }
 
 #[tokio::test]

@@ -52,18 +52,18 @@ async fn member_commands_are_safe_to_repeat_in_every_member_state() {
     let (replace, join) = (["member", "replace", "n2"], ["member", "join", "n2"]);
     let out = ["--out", "n2.join.toml"];
     for command in [&add[..], &add, &replace, &join] {
-        let said = run_ok(&cluster, &[command, &out].concat()).await;
-        assert!(said.contains("on an empty disk"), "{said}");
+        let text = run_ok(&cluster, &[command, &out].concat()).await;
+        assert!(text.contains("on an empty disk"), "{text}");
         assert_eq!(incarnation(&cluster).await, 2, "{command:?}");
     }
 
     start(&mut cluster).await;
-    let said = run_ok(&cluster, &add).await;
-    assert!(said.contains("needs no join document"), "{said}");
+    let text = run_ok(&cluster, &add).await;
+    assert!(text.contains("needs no join document"), "{text}");
     assert_rejected(&cluster, &join, "synod member replace n2").await;
     assert_rejected(&cluster, &replace, "stop it first").await;
-    let said = run_ok(&cluster, &[&join[..], &["--has-data", "--out", "kept.toml"]].concat()).await;
-    assert!(said.contains("never on an empty one"), "{said}");
+    let text = run_ok(&cluster, &[&join[..], &["--has-data", "--out", "kept.toml"]].concat()).await;
+    assert!(text.contains("never on an empty one"), "{text}");
 
     cluster.members[1].kill();
     std::fs::remove_dir_all(cluster.members[1].data()).expect("it had data");

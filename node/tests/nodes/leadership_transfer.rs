@@ -130,9 +130,9 @@ async fn no_write_is_refused_while_leadership_moves() {
         } else {
             number.to_string()
         };
-        let (done, said) = try_move_leader(&node, &endpoint);
-        assert!(done, "round {round}: {said}\n{}", cluster.logs());
-        assert_eq!(cluster.leader().await, to, "{said}");
+        let (done, text) = try_move_leader(&node, &endpoint);
+        assert!(done, "round {round}: {text}\n{}", cluster.logs());
+        assert_eq!(cluster.leader().await, to, "{text}");
         leader = to;
     }
     clients.wait_for(20, &cluster).await;
@@ -148,12 +148,12 @@ async fn no_write_is_refused_while_leadership_moves() {
     );
 
     let endpoint = cluster.members[leader].endpoint();
-    let (done, said) = try_move_leader("9", &endpoint);
-    assert!(!done && said.contains("bad leader transferee"), "{said}");
-    let (done, said) = try_move_leader("n9", &endpoint);
+    let (done, text) = try_move_leader("9", &endpoint);
+    assert!(!done && text.contains("bad leader transferee"), "{text}");
+    let (done, text) = try_move_leader("n9", &endpoint);
     assert!(
-        !done && said.contains("n9 is not a member; the members are n1 (1), n2 (2), n3 (3)"),
-        "{said}"
+        !done && text.contains("n9 is not a member; the members are n1 (1), n2 (2), n3 (3)"),
+        "{text}"
     );
 }
 
@@ -209,7 +209,7 @@ async fn stopping_leader_leaves_no_write_with_unknown_outcome() {
     cluster.members[leader].signal(Signal::TERM);
     for writer in writers {
         let status = writer.await.expect("a client does not panic");
-        let said = format!("{status:?}");
+        let text = format!("{status:?}");
         // With any other error, the client could not know whether its last write was applied. The last two errors in
         // the list mean that the request was never sent.
         let shut = [
@@ -219,8 +219,8 @@ async fn stopping_leader_leaves_no_write_with_unknown_outcome() {
             "GoAway(b\"\", NO_ERROR, Remote)",
         ]
         .iter()
-        .any(|known| said.contains(known));
-        assert!(shut, "{said}\n{}", cluster.logs());
+        .any(|known| text.contains(known));
+        assert!(shut, "{text}\n{}", cluster.logs());
     }
     let (code, _) = cluster.members[leader].await_exit().await;
     assert_eq!(code, Some(0), "{}", cluster.logs());

@@ -41,8 +41,8 @@ fn stderr_text(output: &Output) -> String {
 
 async fn check_cli_decides_in_mixed_version_cluster(cluster: &mut Cluster) {
     run_until(cluster, &["maintenance", "request", "n1"], "n5 speaks wire version 9").await;
-    let said = stderr_text(&drain(&cluster.members[4], "1m")());
-    assert!(!said.contains("without a maintenance permit"), "{said}");
+    let text = stderr_text(&drain(&cluster.members[4], "1m")());
+    assert!(!text.contains("without a maintenance permit"), "{text}");
     cluster.members[4].stop();
     let endpoint = format!("--endpoints=127.0.0.1:{}", cluster.members[3].http);
     run_until(cluster, &["status", "--keyspace=orders", &endpoint], "down: n5").await;
@@ -53,10 +53,10 @@ async fn check_cli_decides_in_mixed_version_cluster(cluster: &mut Cluster) {
         (status.votes(4) && !status.votes(5)).then_some(())
     };
     cluster.until("n4 votes, and has lost n5", has_noticed).await;
-    let said = stderr_text(&drain(&cluster.members[3], "3s")());
+    let text = stderr_text(&drain(&cluster.members[3], "3s")());
     assert!(
-        said.contains("without a maintenance permit: orders has no quorum of phase 1 without it while n5"),
-        "{said}"
+        text.contains("without a maintenance permit: orders has no quorum of phase 1 without it while n5"),
+        "{text}"
     );
     cluster.members[4].arguments.pop();
     cluster.members[4].start(false);
@@ -69,11 +69,11 @@ async fn check_cli_decides_in_mixed_version_cluster(cluster: &mut Cluster) {
 async fn await_rejection(ask: impl AsyncFn() -> String, reason: &str) {
     let begun = Instant::now();
     loop {
-        let said = ask().await;
-        if said.contains(reason) {
+        let text = ask().await;
+        if text.contains(reason) {
             return;
         }
-        assert!(!said.contains("seconds_left") && begun.elapsed() < TIMEOUT, "{said}");
+        assert!(!text.contains("seconds_left") && begun.elapsed() < TIMEOUT, "{text}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -97,8 +97,8 @@ async fn check_request_and_release(cluster: &Cluster) {
     let leader = cluster.members[cluster.leader().await].node;
     move_leader(cluster, if leader == 2 { 3 } else { 2 }).await;
     let endpoint = format!("127.0.0.1:{}", cluster.members[1].clients);
-    let said = run_ok(cluster, &["move-leader", "--endpoints", &endpoint]).await;
-    assert!(!said.contains("to node 1"), "{said}");
+    let text = run_ok(cluster, &["move-leader", "--endpoints", &endpoint]).await;
+    assert!(!text.contains("to node 1"), "{text}");
 
     run_ok(cluster, &["maintenance", "request", "n2", "--force"]).await;
     let listed: serde_json::Value =
@@ -125,8 +125,8 @@ async fn check_request_and_release(cluster: &Cluster) {
         (["n9", "--for=1m"], "n9 is not a member"),
         (["n1", "--for=2d"], "a maintenance permit lasts"),
     ] {
-        let said = run_failing(cluster, &[&["maintenance", "request"], &wrong[..]].concat()).await;
-        assert!(said.contains(words), "{said}");
+        let text = run_failing(cluster, &[&["maintenance", "request"], &wrong[..]].concat()).await;
+        assert!(text.contains(words), "{text}");
     }
     run_until(
         cluster,
@@ -170,8 +170,8 @@ async fn check_failed_node_counts_as_unavailable(cluster: &mut Cluster) {
     // V3: `default` would tolerate the loss of n1, but `orders` would not.
     let needed = "orders has no quorum of phase 1 without it while n5 is away";
     run_until(cluster, &["maintenance", "request", "n1"], needed).await;
-    let said = stderr_text(&drain(&cluster.members[0], "1s")());
-    assert!(said.contains("WARNING") && said.contains(needed), "{said}");
+    let text = stderr_text(&drain(&cluster.members[0], "1s")());
+    assert!(text.contains("WARNING") && text.contains(needed), "{text}");
     let metrics = cluster.members[0].get("/metrics").await.expect("it runs");
     assert!(metrics.contains("synod_leaves{kind=\"forced\"} 1"), "{metrics}");
     run_ok(cluster, &["maintenance", "end", "n1"]).await;
@@ -204,7 +204,7 @@ async fn a_drain_with_an_unusable_token_waits_while_a_quorum_needs_the_node() {
         .await;
     let endpoint = format!("--endpoints=127.0.0.1:{}", cluster.members[leader].http);
     for token in ["--token-file=wrong", "--token-file=missing"] {
-        let said = stderr_text(&synod(&cluster, &["drain", "--wait=1s", token, &endpoint]).await);
-        assert!(said.contains("--wait has expired"), "{said}");
+        let text = stderr_text(&synod(&cluster, &["drain", "--wait=1s", token, &endpoint]).await);
+        assert!(text.contains("--wait has expired"), "{text}");
     }
 }

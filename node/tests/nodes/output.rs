@@ -43,9 +43,9 @@ async fn unwritable_output_fails_a_command_but_not_a_node() {
             "--help",
         ] {
             let output = command(line).stdout(full_device()).output().expect("it runs");
-            let said = String::from_utf8_lossy(&output.stderr);
-            assert_eq!(output.status.code(), Some(1), "{line}: {said}");
-            assert!(said.contains("its result could not be written"), "{line}: {said}");
+            let text = String::from_utf8_lossy(&output.stderr);
+            assert_eq!(output.status.code(), Some(1), "{line}: {text}");
+            assert!(text.contains("its result could not be written"), "{line}: {text}");
             // A reader such as `head` closes the pipe on purpose, so that is not an error.
             let output = command(line).stdout(closed_pipe()).output().expect("it runs");
             assert!(

@@ -45,10 +45,10 @@ async fn an_empty_disk_gets_a_new_identity_a_limited_number_of_times() {
     writers.stop_and_compare(&cluster).await;
 
     lose_disk(&mut cluster, false);
-    let (code, said) = cluster.members[2].await_exit().await;
+    let (code, text) = cluster.members[2].await_exit().await;
     assert!(
-        code == Some(1) && said.contains("3 new identities within a day"),
-        "{said}"
+        code == Some(1) && text.contains("3 new identities within a day"),
+        "{text}"
     );
     assert!(
         !cluster.members[2].data().exists(),
@@ -85,8 +85,8 @@ async fn a_newcomer_becomes_a_voter_once(cluster: &mut Cluster) {
     newcomer.configure(&founders[founders.find("[[member]]").expect("they are listed")..]);
     newcomer.arguments = ["--node=n4", "--set=cluster=test"].map(str::to_owned).into();
     newcomer.start(false);
-    let (code, said) = newcomer.await_exit().await;
-    assert!(code == Some(1) && said.contains("set self_join.address"), "{said}");
+    let (code, text) = newcomer.await_exit().await;
+    assert!(code == Some(1) && text.contains("set self_join.address"), "{text}");
 
     newcomer.set(&format!("self_join.address={address}"));
     newcomer.start(false);

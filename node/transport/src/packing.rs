@@ -168,8 +168,8 @@ mod tests {
         let first = packer.pack(&value).expect("the first is tried");
         assert!(first.len() >= 1000);
         // Compression saved nothing, so it is paused.
-        let rested = (0..100).take_while(|_| packer.pack(&value).is_none()).count();
-        assert_eq!(rested, MIN_PAUSE_BYTES.div_ceil(1000));
+        let skipped = (0..100).take_while(|_| packer.pack(&value).is_none()).count();
+        assert_eq!(skipped, MIN_PAUSE_BYTES.div_ceil(1000));
         let again = packer.pack(&value).expect("still worth it");
         assert!(again.len() <= 100, "{} bytes", again.len());
     }

@@ -258,16 +258,16 @@ fn an_error_marks_its_position() {
         ("weighted a=2", "expected the required weight", "a"),
         ("weighted 5 of (a, b, c, d)", "5 cannot be reached", "5 of (a, b, c, d)"),
     ] {
-        let said = error_message(system);
-        assert!(said.contains(reason), "{system}: {said}");
-        let lines: Vec<&str> = said.lines().collect();
+        let message = error_message(system);
+        assert!(message.contains(reason), "{system}: {message}");
+        let lines: Vec<&str> = message.lines().collect();
         let [.., shown, marks] = lines[..] else {
-            panic!("{said}")
+            panic!("{message}")
         };
-        assert_eq!(shown, format!("    {system}"), "{said}");
+        assert_eq!(shown, format!("    {system}"), "{message}");
         let from = marks.find('^').expect("a mark");
         let place = shown.get(from..marks.len().min(shown.len())).unwrap_or("");
-        assert_eq!(place, marked, "{said}");
+        assert_eq!(place, marked, "{message}");
     }
     assert_eq!(
         error_message("any of (a, b)"),
@@ -278,9 +278,9 @@ fn an_error_marks_its_position() {
             || error_message("all@us / all@eu").contains("disjoint")
     );
     let long = format!("any of ({}, mars)", vec!["a"; 300].join(", "));
-    let said = error_message(&long);
-    assert!(said.lines().all(|line| line.chars().count() < 120), "{said}");
-    assert!(said.contains(", a, a, mars)"), "{said}");
+    let message = error_message(&long);
+    assert!(message.lines().all(|line| line.chars().count() < 120), "{message}");
+    assert!(message.contains(", a, a, mars)"), "{message}");
 }
 
 #[test]

@@ -289,7 +289,7 @@ fn zones_of_one_name_in_two_regions_are_two_zones() {
 
 #[test]
 fn data_on_one_disk_or_in_one_zone_is_a_hazard() {
-    let said = |regions: &[&str], spec: &str| {
+    let describe = |regions: &[&str], spec: &str| {
         configuration(regions, spec)
             .hazards()
             .iter()
@@ -297,22 +297,22 @@ fn data_on_one_disk_or_in_one_zone_is_a_hazard() {
             .collect::<Vec<_>>()
             .join("\n")
     };
-    assert_eq!(said(&["x", "y", "z"], "majority"), "");
+    assert_eq!(describe(&["x", "y", "z"], "majority"), "");
     assert_eq!(
-        said(&["x", "x", "y"], "majority"),
+        describe(&["x", "x", "y"], "majority"),
         "phase 2 quorum {a, b} lies within one zone: losing x can lose acknowledged data"
     );
     assert_eq!(
-        said(&["x", "y"], "counts 2/1"),
+        describe(&["x", "y"], "counts 2/1"),
         "phase 2 quorum {a} lies within one node: losing a can lose acknowledged data\nphase 2 quorum {b} lies within one \
          node: losing b can lose acknowledged data"
     );
-    assert_eq!(said(&["x", "x", "y", "y"], "zones 1x2/2x1"), "");
+    assert_eq!(describe(&["x", "x", "y", "y"], "zones 1x2/2x1"), "");
 }
 
 #[test]
 fn data_in_one_region_of_several_is_a_hazard_although_zones_differ() {
-    let said = |regions: &[&str]| {
+    let describe = |regions: &[&str]| {
         let mut apart = proposal(regions, "majority");
         for member in &mut apart.members {
             member.zone.clone_from(&member.name);
@@ -322,12 +322,12 @@ fn data_in_one_region_of_several_is_a_hazard_although_zones_differ() {
         let hazards = configuration.hazards_with_regions();
         hazards.iter().map(ToString::to_string).collect::<String>()
     };
-    assert_eq!(said(&["x", "y", "z"]), "");
+    assert_eq!(describe(&["x", "y", "z"]), "");
     assert_eq!(
-        said(&["x", "x", "y"]),
+        describe(&["x", "x", "y"]),
         "phase 2 quorum {a, b} lies within one region: losing x can lose acknowledged data"
     );
-    assert_eq!(said(&["x", "x", "x"]), "", "no quorum system could help");
+    assert_eq!(describe(&["x", "x", "x"]), "", "no quorum system could help");
 }
 
 #[test]

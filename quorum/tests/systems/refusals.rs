@@ -123,9 +123,9 @@ fn limits_are_enforced() {
     ] {
         let mut odd = proposal(&["r"], "majority");
         odd.members[0].region = region.into();
-        let said = Configuration::new(odd).err().map(|faults| faults.to_string());
+        let message = Configuration::new(odd).err().map(|faults| faults.to_string());
         let expected = "node 1: region has control characters or is longer than 255 bytes";
-        assert_eq!(said.as_deref(), fault.then_some(expected), "{region}");
+        assert_eq!(message.as_deref(), fault.then_some(expected), "{region}");
     }
     for address in ["h:0", "h:65536", "h", ":1", "a b:1", "h:+1"] {
         let mut wrong = proposal(&["r"], "majority");
@@ -175,8 +175,8 @@ fn a_grid_must_hold_every_voter_once() {
         ("zones 0x1/1x0", "a phase 1 quorum of 0 zones"),
         ("zones 0x1/1x0", "a phase 2 quorum of 0 voters in each zone"),
     ] {
-        let said = error_message(proposal(&regions, spec));
-        assert!(said.contains(reason), "{spec}: {said}");
+        let message = error_message(proposal(&regions, spec));
+        assert!(message.contains(reason), "{spec}: {message}");
     }
     let mut learner = proposal(&regions, "grid [1 2 | 3 4] columns/rows");
     learner.members[3].role = Role::Learner;

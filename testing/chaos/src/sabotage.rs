@@ -89,10 +89,10 @@ impl DeliberateBug {
         link: &mut Connection,
         random: &mut Random,
     ) {
-        let KvOutcome::Done(KvResponse { body: said, .. }) = outcome else {
+        let KvOutcome::Done(KvResponse { body: response, .. }) = outcome else {
             return;
         };
-        match (self, &job.request, said) {
+        match (self, &job.request, response) {
             (DeliberateBug::LostWrite, KvRequest::Put { key, .. }, ResponseBody::Put) if random.chance(50) => {
                 link.request(&KvRequest::Delete(key.clone())).await;
             }

@@ -336,8 +336,13 @@ mod tests {
             (b"10.1.0.1:2479", MISDIRECTED),
         ] {
             let as_http2 = sanitize(host).unwrap_or(host.to_vec());
-            for said in [host, &as_http2] {
-                assert_eq!(reached(None, None, &[said]), meant, "{}", said.escape_ascii());
+            for host_header in [host, &as_http2] {
+                assert_eq!(
+                    reached(None, None, &[host_header]),
+                    meant,
+                    "{}",
+                    host_header.escape_ascii()
+                );
             }
         }
         let (orders, team) = (&b"orders.synod.example"[..], &b"team-7.synod.example"[..]);

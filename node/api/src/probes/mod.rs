@@ -307,7 +307,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_probe_can_exclude_a_check_or_run_only_one() {
-        let said = async |only: Option<&str>, query: &[(&str, &str)]| {
+        let probe = async |only: Option<&str>, query: &[(&str, &str)]| {
             let only = only.map(|name| Path(name.to_owned()));
             let query = query
                 .iter()
@@ -321,13 +321,13 @@ mod tests {
             (code, String::from_utf8(text.to_vec()).expect("text"))
         };
         let all = (503, "[+]good ok\n[-]bad failed: etcdserver: no leader\n".to_owned());
-        assert_eq!(said(None, &[]).await, all);
-        assert_eq!(said(None, &[("exclude", "nothing")]).await, all);
-        assert_eq!(said(None, &[("exclude", "bad")]).await, (200, "ok\n".to_owned()));
+        assert_eq!(probe(None, &[]).await, all);
+        assert_eq!(probe(None, &[("exclude", "nothing")]).await, all);
+        assert_eq!(probe(None, &[("exclude", "bad")]).await, (200, "ok\n".to_owned()));
         let verbose = [("exclude", "bad"), ("verbose", "")];
-        assert_eq!(said(None, &verbose).await, (200, "[+]good ok\nok\n".to_owned()));
-        assert_eq!(said(Some("good"), &[]).await, (200, "ok\n".to_owned()));
-        assert_eq!(said(Some("bad"), &[]).await.0, 503);
-        assert_eq!(said(Some("nothing"), &[]).await.0, 404);
+        assert_eq!(probe(None, &verbose).await, (200, "[+]good ok\nok\n".to_owned()));
+        assert_eq!(probe(Some("good"), &[]).await, (200, "ok\n".to_owned()));
+        assert_eq!(probe(Some("bad"), &[]).await.0, 503);
+        assert_eq!(probe(Some("nothing"), &[]).await.0, 404);
     }
 }

@@ -339,11 +339,11 @@ mod tests {
             summary_from_status("orders", status, &RequestSummary::default(), closed, None)
         };
         let line = told(status("counts 5/2"), &[]);
-        let said = (line.state.as_str(), line.survives.as_str(), line.commits_in_one_region);
-        assert_eq!(said, ("writes work", "any 1 node", true));
+        let actual = (line.state.as_str(), line.survives.as_str(), line.commits_in_one_region);
+        assert_eq!(actual, ("writes work", "any 1 node", true));
         let line = told(status("majority"), &[]);
-        let said = (line.state.as_str(), line.survives.as_str(), line.commits_in_one_region);
-        assert_eq!(said, ("writes work", "any 2 nodes, any 1 region", false));
+        let actual = (line.state.as_str(), line.survives.as_str(), line.commits_in_one_region);
+        assert_eq!(actual, ("writes work", "any 2 nodes, any 1 region", false));
         let full = NodeStatus {
             alarms: vec![NO_SPACE.to_owned()],
             store_quota_bytes: 7,

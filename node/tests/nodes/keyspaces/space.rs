@@ -116,10 +116,10 @@ fn assert_fails_for_space(cluster: &Cluster, reserve: &str, line: &str, target: 
     let mut command = synod_command();
     command.env("SYNOD_STORAGE_RESERVE_BYTES", reserve).current_dir(dir);
     let output = command.args(words(line)).output().expect("it runs");
-    let said = String::from_utf8_lossy(&output.stderr);
+    let text = String::from_utf8_lossy(&output.stderr);
     assert!(
-        !output.status.success() && said.contains("not enough space"),
-        "{line}: {said}"
+        !output.status.success() && text.contains("not enough space"),
+        "{line}: {text}"
     );
     let mut names = std::fs::read_dir(dir).expect("a directory").flatten();
     assert!(

@@ -51,10 +51,10 @@ async fn an_empty_disk_is_not_admitted_if_the_log_would_wait_for_its_promise() {
     // An administrator may take that risk, and the status then reports that writes are blocked.
     cluster.members[3].kill();
     run_ok(&cluster, &["member", "replace", "n4", "--out=n4.join.toml"]).await;
-    let said = run_until(&cluster, &["status"], "WRITES DO NOT WORK").await;
+    let text = run_until(&cluster, &["status"], "WRITES DO NOT WORK").await;
     assert!(
-        said.contains("`synod member join` writes the join document): n4"),
-        "{said}"
+        text.contains("`synod member join` writes the join document): n4"),
+        "{text}"
     );
     let follower = &cluster.members[1];
     eventually(&cluster, "a follower knows of the stall", async || {
@@ -115,8 +115,8 @@ async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
     // At this bandwidth, no snapshot transfer completes during the test.
     limit_bandwidth(50_000);
 
-    let said = run_failing(&cluster, &["maintenance", "request", "n2"]).await;
-    assert!(said.contains("without it while n3 is away"), "{said}");
+    let text = run_failing(&cluster, &["maintenance", "request", "n2"]).await;
+    assert!(text.contains("without it while n3 is away"), "{text}");
     run_until(&cluster, &["status"], "no further node may be lost; catching up: n3").await;
     let metrics = cluster.members[0].get("/metrics").await.expect("it runs");
     assert!(
@@ -164,8 +164,8 @@ async fn a_node_without_a_keyspace_neither_fails_its_writes_nor_blocks_maintenan
 
     // These changes are rejected, because the keyspace would immediately revert them to follow the cluster.
     for change in [&["member", "remove", "n5"], &["member", "demote", "n5"]] {
-        let said = run_failing(&cluster, &[&change[..], &["--keyspace=orders"]].concat()).await;
-        assert!(said.contains("Make the change without --keyspace"), "{said}");
+        let text = run_failing(&cluster, &[&change[..], &["--keyspace=orders"]].concat()).await;
+        assert!(text.contains("Make the change without --keyspace"), "{text}");
     }
 
     cluster.members[4].stop();

@@ -514,7 +514,7 @@ impl HistoryState {
 
 /// Formats a completed operation as one line.
 fn line(job: &OpenOperation, told: &KvResponse, at: u64) -> String {
-    let (asked, said) = (format!("{:?}", job.request), format!("{:?}", told.body));
+    let (asked, response) = (format!("{:?}", job.request), format!("{:?}", told.body));
     let short = |text: &str| text.chars().take(MAX_PRINTED_CHARS).collect::<String>();
     format!(
         "{:>8} .. {at:<8} client {} at node {}: {} -> {} (revision {})",
@@ -522,7 +522,7 @@ fn line(job: &OpenOperation, told: &KvResponse, at: u64) -> String {
         job.client,
         job.node,
         short(&asked),
-        short(&said),
+        short(&response),
         told.revision
     )
 }

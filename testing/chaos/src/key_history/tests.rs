@@ -41,12 +41,15 @@ impl FakeStore {
         let bug = self
             .bug
             .filter(|_| self.responses > 300 && self.responses.is_multiple_of(7));
-        let said = match ask {
+        let response = match ask {
             KvRequest::Get { key, .. } if bug == Some(StoreBug::StaleRead) => {
                 let revision = self.revision - 50;
                 let entry = self.entries.get(key).filter(|entry| entry.modified <= revision);
-                let said = ResponseBody::Found(vec![entry.cloned()]);
-                return KvOutcome::Done(KvResponse { revision, body: said });
+                let response = ResponseBody::Found(vec![entry.cloned()]);
+                return KvOutcome::Done(KvResponse {
+                    revision,
+                    body: response,
+                });
             }
             KvRequest::Get { key, .. } => ResponseBody::Found(vec![self.entries.get(key).cloned()]),
             KvRequest::GetAll(keys) => {
@@ -88,7 +91,10 @@ impl FakeStore {
             }
         };
         let revision = self.revision;
-        KvOutcome::Done(KvResponse { revision, body: said })
+        KvOutcome::Done(KvResponse {
+            revision,
+            body: response,
+        })
     }
 }
 

@@ -32,8 +32,8 @@ fn random_history<M: RandomModel>(seed: u64) -> History<M> {
 fn agree<M: RandomModel>(seed: u64) -> (bool, bool) {
     let history = random_history::<M>(seed);
     let right = brute::linearizable(&history);
-    let said = check(&history, STEP_LIMIT).verdict == Linearizability::Linearizable;
-    (right == said, right)
+    let is_accepted = check(&history, STEP_LIMIT).verdict == Linearizability::Linearizable;
+    (right == is_accepted, right)
 }
 
 fn compare<M: RandomModel>(seeds: u64) {
@@ -100,12 +100,12 @@ fn every_search_mutant_is_detected() {
         let found_out = (0..20_000).find(|seed| {
             let history = random_history::<Register>(*seed);
             mutant::set(Some(flaw));
-            let said = by_key(&history).values().all(|operations| {
+            let is_accepted = by_key(&history).values().all(|operations| {
                 let outcome = Search::new(RegisterState::default(), operations).find(&mut 10_000);
                 outcome == SearchOutcome::Ordered
             });
             mutant::set(None);
-            said != brute::linearizable(&history)
+            is_accepted != brute::linearizable(&history)
         });
         println!("{flaw:?}: detected at seed {found_out:?}");
         assert!(found_out.is_some(), "{flaw:?} was never detected");
