@@ -200,10 +200,10 @@ impl Node {
     /// the leader.
     pub(super) fn campaign(&mut self, peers: &[&Node], facts: &mut Vec<Observation>) -> bool {
         for _ in 0..2 {
-            let mut said = Vec::new();
-            self.step(Input::Tick, &mut said);
+            let mut tick_facts = Vec::new();
+            self.step(Input::Tick, &mut tick_facts);
             let mut canvass = Vec::new();
-            for fact in said {
+            for fact in tick_facts {
                 match fact {
                     Observation::Sent(envelope) if matches!(envelope.message, Message::Canvass(_)) => {
                         canvass.push(envelope)

@@ -90,73 +90,73 @@ impl Watchers {
     /// Lets the watchers act after a process has applied entries. `lives` returns whether a process is still running.
     pub(crate) fn on_applied(
         &mut self,
-        mut teller: WatchServer<'_>,
+        mut server: WatchServer<'_>,
         lives: impl Fn(NodeIndex, u64) -> bool,
     ) -> CheckResult {
         for watcher in &mut self.all {
             if watcher.connection.as_ref().is_some_and(|at| !lives(at.host, at.boot)) {
-                teller.tally.coverage.hit(CoveragePoint::WatchResumed);
+                server.tally.coverage.hit(CoveragePoint::WatchResumed);
                 watcher.connection = None;
             }
             if watcher.connection.is_none() && self.random.chance(300) {
                 if self.random.chance(50) {
-                    let now = teller.reference.revision().0;
+                    let now = server.reference.revision().0;
                     watcher.request.start = watcher.request.start.max(now + self.random.between(1, 3) as i64);
                 }
-                watcher.connect(&mut teller);
+                watcher.connect(&mut server);
             }
         }
         for _ in 0..self.random.index(5) {
             match self.random.index(4) {
-                0 | 1 => teller.hub.process_changes().expect("tables in memory do not fail"),
-                2 => _ = teller.hub.catch_up().expect("tables in memory do not fail"),
-                _ => teller.step_pass(),
+                0 | 1 => server.hub.process_changes().expect("tables in memory do not fail"),
+                2 => _ = server.hub.catch_up().expect("tables in memory do not fail"),
+                _ => server.step_pass(),
             }
         }
         for watcher in &mut self.all {
             let letters = self.random.index(4);
             for _ in 0..letters {
-                if !watcher.receive(&mut teller)? {
+                if !watcher.receive(&mut server)? {
                     break;
                 }
             }
             let here = watcher
                 .connection
                 .as_ref()
-                .is_some_and(|at| (at.host, at.boot) == (teller.host, teller.boot));
+                .is_some_and(|at| (at.host, at.boot) == (server.host, server.boot));
             if here && self.random.chance(15) {
-                watcher.disconnect(&mut teller);
+                watcher.disconnect(&mut server);
             }
             if let Some(at) = watcher.connection.as_ref().filter(|_| here && self.random.chance(30)) {
-                teller.hub.request_progress(at.stream);
+                server.hub.request_progress(at.stream);
             }
         }
         Ok(())
     }
 
     /// Makes this process deliver all remaining events to every watcher, at the end of a run.
-    pub(crate) fn finish(&mut self, mut teller: WatchServer<'_>) -> CheckResult {
-        teller.hub.close_streams(CloseReason::Stopping);
+    pub(crate) fn finish(&mut self, mut server: WatchServer<'_>) -> CheckResult {
+        server.hub.close_streams(CloseReason::Stopping);
         self.all.iter_mut().for_each(|watcher| watcher.connection = None);
         let mut busy = true;
         while busy {
-            teller.hub.process_changes().expect("tables in memory do not fail");
-            busy = teller.hub.catch_up().expect("tables in memory do not fail");
-            teller.step_pass();
+            server.hub.process_changes().expect("tables in memory do not fail");
+            busy = server.hub.catch_up().expect("tables in memory do not fail");
+            server.step_pass();
             for watcher in &mut self.all {
                 if watcher.connection.is_none() {
-                    watcher.connect(&mut teller);
+                    watcher.connect(&mut server);
                     busy = true;
                 }
-                while watcher.receive(&mut teller)? {
+                while watcher.receive(&mut server)? {
                     busy = true;
                 }
             }
-            busy |= teller.hub.counts().behind > 0;
+            busy |= server.hub.counts().behind > 0;
         }
         for watcher in &mut self.all {
-            watches::on_end(teller.host, &watcher.request, teller.reference)?;
-            watcher.disconnect(&mut teller);
+            watches::on_end(server.host, &watcher.request, server.reference)?;
+            watcher.disconnect(&mut server);
         }
         Ok(())
     }
@@ -173,26 +173,26 @@ impl WatchServer<'_> {
 }
 
 impl Watcher {
-    fn connect(&mut self, teller: &mut WatchServer<'_>) {
-        let (stream, mailbox) = teller.hub.open(false);
-        teller.hub.watch(stream, self.request.clone());
+    fn connect(&mut self, server: &mut WatchServer<'_>) {
+        let (stream, mailbox) = server.hub.open(false);
+        server.hub.watch(stream, self.request.clone());
         self.connection = Some(Connection {
-            host: teller.host,
-            boot: teller.boot,
+            host: server.host,
+            boot: server.boot,
             stream,
             mailbox,
         });
     }
 
-    fn disconnect(&mut self, teller: &mut WatchServer<'_>) {
+    fn disconnect(&mut self, server: &mut WatchServer<'_>) {
         if let Some(connection) = self.connection.take() {
-            teller.hub.close(connection.stream);
+            server.hub.close(connection.stream);
         }
     }
 
     /// Receives one response from this process. Returns whether there was one.
-    fn receive(&mut self, teller: &mut WatchServer<'_>) -> Result<bool, crate::verification::checker::Violation> {
-        let here = |connection: &&Connection| (connection.host, connection.boot) == (teller.host, teller.boot);
+    fn receive(&mut self, server: &mut WatchServer<'_>) -> Result<bool, crate::verification::checker::Violation> {
+        let here = |connection: &&Connection| (connection.host, connection.boot) == (server.host, server.boot);
         let Some(connection) = self.connection.as_ref().filter(here) else {
             return Ok(false);
         };
@@ -202,29 +202,29 @@ impl Watcher {
             return Ok(false);
         };
         if room {
-            teller.tally.coverage.hit(CoveragePoint::WatchSlow);
-            teller.hub.on_mailbox_space(connection.stream);
+            server.tally.coverage.hit(CoveragePoint::WatchSlow);
+            server.hub.on_mailbox_space(connection.stream);
         }
-        self.check(&letter, teller)?;
+        self.check(&letter, server)?;
         Ok(true)
     }
 
-    fn check(&mut self, letter: &WatchMessage, teller: &mut WatchServer<'_>) -> CheckResult {
+    fn check(&mut self, letter: &WatchMessage, server: &mut WatchServer<'_>) -> CheckResult {
         match &letter.told {
             WatchPayload::Events { events, .. } => {
-                watches::on_events(teller.host, &self.request, events, teller.reference)?;
+                watches::on_events(server.host, &self.request, events, server.reference)?;
                 self.request.start = events.list.last().map_or(0, |event| event.revision()) + 1;
             }
             WatchPayload::Progress(_) => {
-                watches::on_progress(teller.host, &self.request, letter.revision, teller.reference)?;
+                watches::on_progress(server.host, &self.request, letter.revision, server.reference)?;
                 self.request.start = self.request.start.max(letter.revision + 1);
             }
             // A real client would read the current state here, and watch from that revision.
             WatchPayload::Compacted { revision, .. } => {
-                watches::on_compacted(teller.host, &self.request, *revision, teller.reference)?;
-                teller.tally.coverage.hit(CoveragePoint::WatchCompacted);
+                watches::on_compacted(server.host, &self.request, *revision, server.reference)?;
+                server.tally.coverage.hit(CoveragePoint::WatchCompacted);
                 self.request.start = *revision;
-                self.disconnect(teller);
+                self.disconnect(server);
             }
             _ => {}
         }

@@ -22,12 +22,12 @@ pub(crate) fn on_trim(host: NodeIndex, trimmed: Slot, flushed: Slot) -> CheckRes
 /// sender may not know about the others.
 pub(crate) fn on_send(host: NodeIndex, message: &Message, flushed: &[Slot], always: NodeSet) -> CheckResult {
     match message {
-        Message::HeartbeatAck(message::HeartbeatAck { flushed: said, .. }) => {
+        Message::HeartbeatAck(message::HeartbeatAck { flushed: reported, .. }) => {
             let fact = flushed[host.index()];
             ensure!(
-                *said <= fact,
+                *reported <= fact,
                 Trimming,
-                "{host} says that its state is durable up to {said}, but it is up to {fact}"
+                "{host} says that its state is durable up to {reported}, but it is up to {fact}"
             );
         }
         Message::Heartbeat(message::Heartbeat { everywhere, .. }) => {

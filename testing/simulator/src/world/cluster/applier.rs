@@ -28,9 +28,9 @@ impl Cluster {
             rest = &entries[1..];
         }
         process.has_applied = true;
-        let (boot, pending, errands) = (process.number, &process.pending, &process.tasks);
+        let (boot, pending, tasks) = (process.number, &process.pending, &process.tasks);
         let answers = process.machine.apply(rest, |id| {
-            let waits = pending.contains_key(&id.sequence) || errands.contains_key(&id.sequence);
+            let waits = pending.contains_key(&id.sequence) || tasks.contains_key(&id.sequence);
             id.origin == host.node() && id.boot == boot && waits
         });
         // X1: like a real node, the process exits if a higher process number has made its command ineffective.
@@ -79,14 +79,14 @@ impl Cluster {
         let Some(process) = self.nodes[host.index()].process.as_mut() else {
             return Ok(());
         };
-        let teller = WatchServer {
+        let server = WatchServer {
             host,
             boot: process.boot,
             hub: &mut process.machine.hub,
             reference: self.oracle.reference(),
             tally: &mut self.tally,
         };
-        let told = watchers.on_applied(teller, |host, boot| boots[host.index()] == Some(boot));
+        let told = watchers.on_applied(server, |host, boot| boots[host.index()] == Some(boot));
         self.oracle.filter(told)
     }
 
@@ -99,14 +99,14 @@ impl Cluster {
             let Some(process) = self.nodes[host.index()].process.as_mut() else {
                 continue;
             };
-            let teller = WatchServer {
+            let server = WatchServer {
                 host,
                 boot: process.boot,
                 hub: &mut process.machine.hub,
                 reference: self.oracle.reference(),
                 tally: &mut self.tally,
             };
-            let told = watchers.finish(teller);
+            let told = watchers.finish(server);
             self.oracle.filter(told)?;
         }
         Ok(())

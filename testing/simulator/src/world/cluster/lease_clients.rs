@@ -205,11 +205,11 @@ impl Cluster {
         self.propose_task(host, command.encode(), PendingTask { request, begun });
     }
 
-    fn propose_task(&mut self, host: NodeIndex, payload: Bytes, errand: PendingTask) {
+    fn propose_task(&mut self, host: NodeIndex, payload: Bytes, task: PendingTask) {
         self.task_count += 1;
         // X3: let some commands pass their deadline before the node processes them.
         let some = matches!(self.plan.mutant, None | Some(Mutant::Core(CoreMutant::LateTaken)));
-        let late = some && matches!(errand.request, TaskRequest::Attach { .. }) && self.task_count.is_multiple_of(3);
+        let late = some && matches!(task.request, TaskRequest::Attach { .. }) && self.task_count.is_multiple_of(3);
         let (now, timeout) = (self.now, if late { Duration::ZERO } else { self.plan.load.timeout });
         let facts = CommandFacts {
             op: OpId(FIRST_OP_ID + self.task_count),
@@ -229,8 +229,8 @@ impl Cluster {
         let id = self.oracle.on_request(process.boot, Some(facts));
         let deadline = process.clock.read(now) + timeout;
         self.trace
-            .line(|| format!("{now:?} {host} takes {:?} as request {}", errand.request, id.0));
-        process.tasks.insert(id.0, errand);
+            .line(|| format!("{now:?} {host} takes {:?} as request {}", task.request, id.0));
+        process.tasks.insert(id.0, task);
         self.step(host, Input::Propose { id, payload, deadline });
     }
 
@@ -248,7 +248,7 @@ impl Cluster {
         let begins = process
             .tasks
             .values()
-            .any(|errand| matches!(errand.request, TaskRequest::BeginTerm));
+            .any(|task| matches!(task.request, TaskRequest::BeginTerm));
         let term = process.lessor.pending_term().filter(|_| !begins);
         let healthy = process.replica.status().healthy;
         let ends = healthy
@@ -330,10 +330,10 @@ impl Cluster {
         id: CommandId,
         told: &CommandResult,
     ) -> Result<bool, crate::verification::checker::Violation> {
-        let errand = self
+        let task = self
             .process(host)
             .and_then(|process| process.tasks.remove(&id.sequence));
-        let Some(PendingTask { request, begun }) = errand else {
+        let Some(PendingTask { request, begun }) = task else {
             return Ok(false);
         };
         let slot = self.oracle.effect(id);
