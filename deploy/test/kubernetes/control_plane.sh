@@ -115,6 +115,8 @@ run_control_plane() {
     mount -o remount,bind,ro /
     mount --bind /dev/null /dev/kmsg
     echo "nameserver 10.1.0.1" >/run/resolv.conf
+    # With systemd-resolved it is a link into /run, which is empty here.
+    [ -e /etc/resolv.conf ] || install -D /dev/null "$(realpath -m /etc/resolv.conf)"
     mount --bind /run/resolv.conf /etc/resolv.conf
     export HOME=/run TMPDIR=/run
     cd "$CLUSTER_STATE" || return

@@ -8,6 +8,10 @@ launch_machine() {
     # A power cut leaves these behind.
     find /sys/fs/cgroup/*/"machine-$1" -depth -type d -delete 2>/dev/null || true
     ip link delete "machine-$1" 2>/dev/null || true
+    if has_cgroup_v2; then
+        find "/sys/fs/cgroup/machine-$1" -depth -type d -delete 2>/dev/null || true
+        exec_with_cgroup_v2 "/sys/fs/cgroup/machine-$1" "$SCRIPT" internal run_machine "$1" 3</proc/self/ns/net
+    fi
     enter_child_cgroup "machine-$1" >/dev/null
     exec "${NEW_NAMESPACES[@]}" "$SCRIPT" internal run_machine "$1" 3</proc/self/ns/net
 }
