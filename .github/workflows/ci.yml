@@ -45,8 +45,5 @@ jobs:
           init-shell: none
       # The tests of power failures and full disks mount a file system, which needs root.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
-        env:
-          # The kubelet of that test needs cgroup v1, and GitHub's runners have only v2.
-          ALLOWED_SKIPS: this machine cannot run Kubernetes
       # The caches are saved without root.
       - run: sudo chown -R "$USER" ~/.cargo ~/.cache
