@@ -14,7 +14,7 @@ from tempfile import TemporaryDirectory
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "operator/trial"))
 sys.path.insert(0, str(Path(__file__).resolve().parent / "kubernetes"))
 
-from harness import CHART_MANUAL, ROOT, UPGRADE, manual
+from harness import ROOT, UPGRADE, manual
 from kubernetes import Kubernetes, Store
 from last_release import released_deploy
 
@@ -22,6 +22,7 @@ COMMIT_0_4_0 = "04ea1173"
 FIRST, SECOND, THIRD = (letter * 16 for letter in "abc")
 INSTALL = "helm -n synod install synod --create-namespace --set certificates=secret"
 ROLLBACK = "helm -n synod rollback synod"
+UPGRADE_MANUAL = "docs/operating/rolling-upgrades.md"
 REPLACE = f"kubectl -n synod patch secret synod-operators -p 'stringData: {{token: {THIRD}}}'"
 READ = "kubectl -n synod get secret synod-operators -o jsonpath={.data.token} | base64 -d"
 REMOVE = "helm -n synod uninstall synod; kubectl -n synod delete secret/synod-operators configmap/synod-security --ignore-not-found"
@@ -45,7 +46,7 @@ def steps_from_release(directory: Path) -> Steps:
     return [
         (f"{REMOVE}; {INSTALL} {chart} --set adminToken.value={FIRST}; {UPGRADE} | grep 'WARNING.*client port'", FIRST),
         (ROLLBACK, FIRST),
-        (f"{manual(CHART_MANUAL, 'annotate secret')}{REPLACE}; {UPGRADE}; {ROLLBACK}", THIRD),
+        (f"{manual(UPGRADE_MANUAL, 'annotate secret')}{REPLACE}; {UPGRADE}; {ROLLBACK}", THIRD),
         (f"{REMOVE}; {INSTALL} {chart} --set adminToken.enabled=true; token=$({READ}); {UPGRADE}; {ROLLBACK}; test $({READ}) = $token; {REPLACE}", THIRD),
         (f"{REMOVE}; {INSTALL} {chart} --set adminToken.value={FIRST}; {REPLACE}; ({UPGRADE} 2>&1 || true) | grep 'has replaced'", THIRD),
         (f"{UPGRADE} --set adminToken.value={THIRD}; {UPGRADE} --set adminToken.value={SECOND}", SECOND),
