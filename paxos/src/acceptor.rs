@@ -9,10 +9,11 @@ use crate::context::Context;
 use crate::effect::{JournalEntry, Record, WriteId};
 use crate::event::Event;
 use crate::lease::LeaseRelease;
-use crate::message::{self, Envelope, MemberId, Message, Vote};
+use crate::message::{self, MemberId, Vote};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::value::Value;
+use crate::wire::{Envelope, Message};
 
 /// An acceptor votes only in slots that are at most this many windows (of α slots) ahead of its chosen prefix. To vote
 /// in later slots, it must catch up first.
@@ -58,16 +59,18 @@ impl Acceptor {
 
     /// A1, A2: returns whether this acceptor has promised a ballot higher than `ballot`.
     fn is_superseded(&self, ballot: Ballot) -> bool {
-        ballot < self.promised && !(ballot.round == self.promised.round && mutated(Mutant::RoundsOnly))
+        wrong!(RoundsOnly if ballot < self.promised && ballot.round == self.promised.round => return false);
+        ballot < self.promised
     }
 
     /// A2: returns whether an `Accept` must be rejected.
     fn rejects(&self, cx: &Context, ballot: Ballot, slot: Slot) -> bool {
-        let outvoted = || matches!(cx.log.at(slot), Some(JournalEntry::Voted(voted, _)) if ballot < *voted);
-        if self.is_superseded(ballot) {
-            return !mutated(Mutant::AcceptUnchecked) && (!mutated(Mutant::VoteCompared) || outvoted());
-        }
-        (ballot == self.promised && mutated(Mutant::AcceptStrict)) || (outvoted() && mutated(Mutant::VoteKept))
+        let has_higher_vote = || matches!(cx.log.at(slot), Some(JournalEntry::Voted(voted, _)) if ballot < *voted);
+        wrong!(AcceptUnchecked if self.is_superseded(ballot) => return false);
+        wrong!(VoteCompared if self.is_superseded(ballot) => return has_higher_vote());
+        wrong!(AcceptStrict if ballot == self.promised => return true);
+        wrong!(VoteKept if !self.is_superseded(ballot) && has_higher_vote() => return true);
+        self.is_superseded(ballot)
     }
 }
 
@@ -80,11 +83,9 @@ impl Context {
         ballot: Ballot,
         slot: Slot,
     ) -> Vec<Envelope> {
-        let accepted_messages = Message::Accepted(message::Accepted { ballot, slot });
-        let everybody = [leader].into_iter().chain(witnesses.iter().copied());
-        everybody
-            .map(|to| self.envelope(to, accepted_messages.clone()))
-            .collect()
+        let accepted = Message::Accepted(message::Accepted { ballot, slot });
+        let receivers = [leader].into_iter().chain(witnesses.iter().copied());
+        receivers.map(|to| self.envelope(to, accepted.clone())).collect()
     }
 }
 
@@ -119,7 +120,7 @@ impl Replica {
         if self
             .acceptor
             .pending_page
-            .is_some_and(|(said, write)| said == page && write > self.cx.persisted())
+            .is_some_and(|(pending, write)| pending == page && write > self.cx.persisted())
         {
             // L9: the same page is already waiting for the disk, and is sent when that write is durable (A3).
             return;

@@ -10,9 +10,9 @@ use alloc::collections::VecDeque;
 use crate::ballot::{Ballot, Slot};
 use crate::context::Context;
 use crate::effect::{Record, Write, WriteId};
-use crate::message::Envelope;
 use crate::mutant::{Mutant, mutated};
 use crate::replica::Replica;
+use crate::wire::Envelope;
 
 /// Writes that are not durable yet.
 #[derive(Clone, Hash, Debug, Default)]
@@ -56,16 +56,14 @@ impl Write {
 }
 
 impl Replica {
-    /// Pauses or resumes voting, learning and proposing, as if the write backlog were at its limit. A paused node still
-    /// promises, relays messages and applies the values that it has. It rejects reads that need other values, as with a
-    /// full disk.
-    pub fn pause_values(&mut self, is_paused: bool) {
+    /// Pauses or resumes voting, learning and proposing.
+    pub(crate) fn on_pause_values(&mut self, is_paused: bool) {
         self.cx.backlog.is_paused = is_paused;
     }
 }
 
 impl Context {
-    /// Returns whether the driver has paused this node with [`Replica::pause_values`].
+    /// Returns whether the driver has paused this node with `Input::PauseValues`.
     pub(crate) fn is_paused(&self) -> bool {
         self.backlog.is_paused
     }

@@ -13,11 +13,11 @@ use quorum::NodeId;
 
 use crate::context::Context;
 use crate::effect::RequestId;
-use crate::extension::{Extension, Withdraw};
+use crate::message::Withdraw;
 use crate::mutant::{Mutant, mutated};
 use crate::replica::Replica;
-use crate::time::Time;
 use crate::value::CommandId;
+use crate::wire::Message;
 
 /// The number of withdrawals that a node remembers.
 const MAX_WITHDRAWALS: usize = 1024;
@@ -68,18 +68,15 @@ impl Context {
             let ((first, leader), (last, _)) = (run[0], run[run.len() - 1]);
             let boot = self.options.boot;
             for peer in self.peers().into_iter().filter(|peer| peer.node == leader) {
-                self.send(peer, Extension::Withdraw(Withdraw { boot, first, last }).to_message());
+                self.send(peer, Message::Withdraw(Withdraw { boot, first, last }));
             }
         }
     }
 }
 
 impl Replica {
-    /// X6: reports that the clients of these commands or configuration changes have gone. This node does not propose
-    /// or forward them from now on, but a copy that it has already sent may take effect. Each request is still answered
-    /// once, by its deadline. The IDs of other requests, and of answered ones, are ignored.
-    pub fn cancel(&mut self, now: Time, requests: &[RequestId]) {
-        self.cx.begin_step(now);
+    /// X6: stops proposing and forwarding these requests, whose clients have gone.
+    pub(crate) fn on_cancel(&mut self, requests: &[RequestId]) {
         let sequences: BTreeSet<u64> = requests.iter().map(|id| id.0).collect();
         let forwarded: Vec<_> = sequences
             .iter()

@@ -10,11 +10,12 @@ use crate::ballot::{Ballot, Slot};
 use crate::election::Role;
 use crate::event::Event;
 use crate::lease::LeaseRelease;
-use crate::message::{self, MemberId, Message};
+use crate::message::{self, MemberId};
 use crate::mutant::wrong;
 use crate::phase_one::PhaseOne;
 use crate::replica::Replica;
 use crate::time::Time;
+use crate::wire::Message;
 
 /// The maximum backoff between `Prepare`s, as a multiple of the initial one.
 const MAX_BACKOFF_FACTOR: u32 = 8;

@@ -15,12 +15,13 @@ use crate::context::Context;
 use crate::effect::{JournalEntry, Output, Record};
 use crate::election::Role;
 use crate::event::Event;
-use crate::message::{self, MemberId, Message};
+use crate::message::{self, MemberId};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::Value;
 use crate::watermark::DiskWatermark;
+use crate::wire::Message;
 
 /// The maximum number of slots in one request.
 const MAX_FETCH_SLOTS: u64 = 1024;

@@ -13,11 +13,12 @@ use crate::change::{ConfigChange, RiskWaivers};
 use crate::context::Context;
 use crate::effect::{Outcome, Output, RejectionReason, RequestId};
 use crate::forwards::FORWARDED_TIMEOUT;
-use crate::message::{self, MemberId, Message};
+use crate::message::{self, MemberId};
 use crate::proposals::ProposalTracker;
 use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::CommandId;
+use crate::wire::Message;
 
 /// The maximum number of changes queued at one node. It is small, because only one change can be made at a time.
 const MAX_QUEUED_CHANGES: usize = 8;

@@ -242,15 +242,15 @@ impl LeaderContext<'_> {
 impl Replica {
     /// D8: returns the drift of a leader's clock relative to this node's, in parts per million (positive if the
     /// leader's was faster). Returns `None` if the drift is within what leases tolerate, or has been refuted. When this
-    /// replica is replaced, pass the result to [`Replica::assume_clock_difference`] of the new one.
+    /// replica is replaced, pass the result to the new one as `Input::ClockDifference`.
     #[must_use]
     pub fn clock_difference(&self) -> Option<i64> {
         let rate = &self.leader_clock.rate;
         rate.is_excessive(&self.cx).then_some(rate.difference)
     }
 
-    /// D8: makes a new replica avoid leases until samples refute the drift that an earlier replica detected.
-    pub fn assume_clock_difference(&mut self, parts: i64) {
+    /// D8: avoids leases until samples refute the drift that an earlier replica detected.
+    pub(crate) fn on_clock_difference(&mut self, parts: i64) {
         self.leader_clock.rate = ClockRate::assuming(parts.max(-i64::MAX));
     }
 }

@@ -16,19 +16,19 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorum::{Configuration, Epoch, Incarnation, NodeId};
 
 pub use chunks::EncodedChunks;
-use chunks::Encoder;
-use field::Field;
+pub(crate) use chunks::Encoder;
+pub(crate) use field::Field;
 
 use crate::ballot::{Ballot, Slot};
 use crate::change::{ChangeRejection, ConfigChange, RiskWaivers};
 use crate::configurations::Configurations;
 use crate::effect::{JournalEntry, RejectionReason};
-use crate::extension::{Endorse, Endorsement, Extension, Withdraw};
 use crate::lease::{AckTiming, HeartbeatTiming, LeaseRelease, ProcessTime};
-use crate::message::{self, ClusterId, Envelope, MemberId, Message, SnapshotId, Vote};
+use crate::message::{self, ClusterId, MemberId, SnapshotId, Vote};
 use crate::time::Time;
 use crate::value::{Batch, Command, CommandId, Value};
 use crate::watermark::DiskWatermark;
+use crate::wire::{Envelope, Message};
 
 /// Why bytes could not be decoded.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
@@ -104,9 +104,6 @@ record! {
     HeartbeatTiming { sent, lease, confirmed, heard }
     AckTiming { sent, granted, heard, fit }
     LeaseRelease { ballot, round }
-    Endorse { leader, boot, batch }
-    Withdraw { boot, first, last }
-    Endorsement { reader, boot, batch, promised }
 }
 
 impl<T: Field> Field for Result<T, RejectionReason> {
@@ -282,93 +279,14 @@ impl Field for JournalEntry {
     }
 }
 
-/// Defines the wire format: each message with its tag, and its fields in order.
-macro_rules! messages {
-    ($($tag:literal $name:ident { $($field:ident),* })*) => {
-        $(impl Field for message::$name {
-            fn put(&self, out: &mut Encoder) {
-                $(self.$field.put(out);)*
-            }
-            fn read(input: &mut Bytes) -> Result<Self, CodecError> {
-                Ok(message::$name { $($field: Field::read(input)?),* })
-            }
-        })*
-        impl Field for Message {
-            fn put(&self, out: &mut Encoder) {
-                match self {
-                    $(Message::$name(message) => {
-                        out.put_u8($tag);
-                        message.put(out);
-                    })*
-                }
-            }
-            fn read(input: &mut Bytes) -> Result<Self, CodecError> {
-                Ok(match u8::read(input)? {
-                    $($tag => Message::$name(Field::read(input)?),)*
-                    tag => return Err(CodecError::UnknownTag { of: "message", tag }),
-                })
-            }
-        }
-    };
-}
-messages! {
-    1 Canvass { attempt, chosen, remembered }
-    2 CanvassReply { attempt, granted, promised, chosen, remembered, others }
-    3 Prepare { ballot, from, release, remembered }
-    4 Promise { ballot, from, to, votes, chosen, trimmed }
-    5 Accept { ballot, slot, value, chosen }
-    6 Accepted { ballot, slot }
-    7 Reject { ballot, promised }
-    8 Decided { ballot, chosen }
-    9 Commit { ballot, chosen }
-    10 Heartbeat { ballot, round, chosen, horizon, everywhere, healthy, oldest, pulse, remembered, others }
-    11 HeartbeatAck { ballot, round, chosen, flushed, extent, echo }
-    12 Forward { ballot, number, commands }
-    13 ForwardRefused { ballot, boot, reason, sequences }
-    14 ReadIndex { boot, batch }
-    15 ReadIndexReply { boot, batch, result }
-    16 Fetch { from, to }
-    17 Chosen { from, values, chosen }
-    18 Trimmed { trimmed }
-    19 AskSnapshot { least, snapshot, from, count }
-    20 SnapshotPiece { snapshot, number, last, payload }
-    21 SnapshotGone { snapshot }
-    22 HandOver { release, chosen }
-    30 ForwardChange { ballot, number, change, waivers }
-    31 Retired { epoch }
-    32 Ask { boot, number, question }
-    33 Told { boot, number, result }
-    34 Relay { from, epoch, to, ballot, chosen, proposal, witnesses, named }
-    35 ReadLease { since, span, prefix }
-}
 record! { Envelope { cluster, from, to, epoch, message } }
 
-fn decode_exact<T: Field>(mut input: Bytes) -> Result<T, CodecError> {
+pub(crate) fn decode_exact<T: Field>(mut input: Bytes) -> Result<T, CodecError> {
     let item = T::read(&mut input)?;
     if input.has_remaining() {
         Err(CodecError::Long)
     } else {
         Ok(item)
-    }
-}
-
-impl Extension {
-    /// Returns the tag and the encoded fields.
-    pub(crate) fn encode(self) -> (u64, Bytes) {
-        match self {
-            Extension::Endorse(request) => (1, Encoder::contiguous(|out| request.put(out))),
-            Extension::Endorsement(endorsement) => (2, Encoder::contiguous(|out| endorsement.put(out))),
-            Extension::Withdraw(withdraw) => (3, Encoder::contiguous(|out| withdraw.put(out))),
-        }
-    }
-
-    pub(crate) fn decode(tag: u64, fields: Bytes) -> Option<Extension> {
-        match tag {
-            1 => decode_exact(fields).ok().map(Extension::Endorse),
-            2 => decode_exact(fields).ok().map(Extension::Endorsement),
-            3 => decode_exact(fields).ok().map(Extension::Withdraw),
-            _ => None,
-        }
     }
 }
 

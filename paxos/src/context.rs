@@ -12,12 +12,13 @@ use crate::configurations::Configurations;
 use crate::effect::{Output, Record, Write, WriteId};
 use crate::event::Event;
 use crate::log::Log;
-use crate::message::{Envelope, MemberId, Message};
+use crate::message::MemberId;
 use crate::options::Options;
 use crate::paths::PeerPaths;
 use crate::rng::Rng;
 use crate::space::DiskStatus;
 use crate::time::Time;
+use crate::wire::{Envelope, Message};
 
 /// An empty output queue with a larger capacity is freed.
 const MAX_IDLE_OUTPUT_CAPACITY: usize = 128;

@@ -1,9 +1,14 @@
-//! Deprecated aliases for the public items that were renamed after a release.
+//! Deprecated aliases and adapters for the public items that were renamed or replaced after a release.
 //!
 //! Do not use these names in new code. `tests/protocol/deprecated.rs` checks that they keep compiling.
 //!
 //! Enums, unit structs and tuple structs with public fields are re-exported, because a type alias provides neither importable
 //! variants nor a constructor. Other types are aliases, because Rust does not warn about a deprecated re-export.
+
+#![allow(deprecated, reason = "the adapters refer to each other")]
+
+mod effect;
+mod wire;
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -11,10 +16,13 @@ use core::time::Duration;
 use bytes::BytesMut;
 use quorum::Configuration;
 
+pub use effect::{Input, Output, Write};
+pub use wire::{Envelope, Message, extension};
+
 use crate::message::Relay;
 use crate::{
-    Ballot, ChangeRejection, ConfigChange, Configurations, JournalEntry, LeaseOptions, Lessor, Message, RequestId,
-    RiskWaivers, Slot, Time, TimeToLive, TransferRejection,
+    Ballot, ChangeRejection, ConfigChange, Configurations, JournalEntry, LeaseOptions, Lessor, RequestId, RiskWaivers,
+    Slot, Time, TimeToLive, TransferRejection,
 };
 
 /// The former name of [`ConfigChange`].
@@ -233,7 +241,7 @@ impl Lessor {
 
 impl Relay {
     /// The former name of [`into_message`](Self::into_message).
-    #[deprecated(note = "renamed to `into_message`")]
+    #[deprecated(note = "use `into_inner`")]
     #[must_use]
     pub fn into_said(self) -> Message {
         self.into_message()
@@ -259,6 +267,8 @@ impl RiskWaivers {
 }
 
 pub(crate) mod in_message {
+    pub use super::{Envelope, Message};
+
     /// The former name of [`MessagePriority`](crate::MessagePriority).
     #[deprecated(note = "renamed to `MessagePriority`")]
     pub use crate::MessagePriority as Urgency;

@@ -1,22 +1,24 @@
 //! The inputs and outputs of a replica. This is the core's whole interface besides [`Replica`](crate::Replica).
 
+mod input;
+
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use bytes::Bytes;
-use quorum::{Configuration, Epoch, NodeId};
+use quorum::{Epoch, NodeId};
+
+pub use input::Input;
 
 use crate::ballot::{Ballot, Slot};
-use crate::change::{ChangeRejection, RiskWaivers};
+use crate::change::ChangeRejection;
 use crate::configurations::Configurations;
 use crate::event::Event;
-use crate::message::{Envelope, MemberId, SnapshotId};
-use crate::paths::PeerPath;
-use crate::queries::{LeaderQuery, QueryOrigin};
-use crate::time::Time;
+use crate::message::{MemberId, SnapshotId};
+use crate::queries::LeaderQuery;
 use crate::transfer::TransferRejection;
 use crate::value::Value;
 use crate::watermark::DiskWatermark;
+use crate::wire::Envelope;
 
 /// Identifies a request within this process. For a command, it is also the `sequence` of its
 /// [`CommandId`](crate::CommandId).
@@ -38,144 +40,9 @@ impl RequestId {
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash, Debug, Default)]
 pub struct WriteId(pub u64);
 
-/// Something that happened to the node.
-///
-/// Take the input from its queue first, and read its time after that, from a clock that also runs while the machine
-/// is suspended. Leases depend on this (D5).
-#[derive(Clone, Debug)]
-pub enum Input {
-    /// A message arrived.
-    Receive(Envelope),
-    /// A client submits a command. It is rejected if it has not been proposed or forwarded by `deadline`.
-    Propose {
-        /// The request ID, which must exceed that of every earlier command of this process.
-        id: RequestId,
-        /// The command in the state machine's encoding.
-        payload: Bytes,
-        /// When the request times out.
-        deadline: Time,
-    },
-    /// An administrator requests a configuration change, which goes to the leader. The outcome is
-    /// [`Outcome::Reconfigured`], or rejected or unknown as for a command. Repeating the request is safe (R2).
-    Reconfigure {
-        /// The request ID, from [`RequestId::non_command`].
-        id: RequestId,
-        /// The new configuration, whose epoch must follow that of the newest one.
-        configuration: Configuration,
-        /// The risks that the administrator accepts (R5, R7).
-        waivers: RiskWaivers,
-        /// When the request times out.
-        deadline: Time,
-    },
-    /// A client wants a linearizable read.
-    Read {
-        /// The request ID, from [`RequestId::non_command`].
-        id: RequestId,
-        /// When the request times out.
-        deadline: Time,
-    },
-    /// A client submits a query that only the leader's node can answer (K2). The outcome is [`Outcome::Told`].
-    Ask {
-        /// The request ID, from [`RequestId::non_command`].
-        id: RequestId,
-        /// The query. It may be delivered more than once, so it must be idempotent.
-        question: Bytes,
-        /// When the request times out.
-        deadline: Time,
-    },
-    /// The answer to [`Output::Question`].
-    Told {
-        /// The origin of the query.
-        inquirer: QueryOrigin,
-        /// The answer.
-        answer: Bytes,
-    },
-    /// This write and all earlier ones are durable. The messages that waited for them have already been sent.
-    Persisted(WriteId),
-    /// Everything up to this slot has been applied to the state machine.
-    Applied(Slot),
-    /// The effects of all slots up to this one are durable in the state machine. This may arrive before the matching
-    /// [`Input::Applied`], because the two come from different threads.
-    Flushed(Slot),
-    /// The answer to [`Output::Load`]: consecutive chosen values from `from` on; fewer than asked for is allowed.
-    Loaded {
-        /// The peer that asked for them.
-        peer: MemberId,
-        /// Slot of the first value.
-        from: Slot,
-        /// The values.
-        values: Vec<Value>,
-    },
-    /// A chunk that [`Output::ReadSnapshot`] asked for, in the order of their numbers.
-    SnapshotRead {
-        /// The requesting peer.
-        peer: MemberId,
-        /// The snapshot that the chunk belongs to: the requested one, or a new one.
-        snapshot: SnapshotId,
-        /// The number of the chunk, from 0.
-        number: u64,
-        /// Whether this is the last chunk.
-        last: bool,
-        /// The chunk's bytes, which must be well below the frame size limit.
-        payload: Bytes,
-    },
-    /// A negative response to [`Output::ReadSnapshot`]: the snapshot no longer exists, or none can be created now.
-    SnapshotGone {
-        /// The requesting peer.
-        peer: MemberId,
-        /// The requested snapshot, or `None` if a new one was requested.
-        snapshot: Option<SnapshotId>,
-    },
-    /// The response to [`Output::StageSnapshot`]: the chunk is staged. After the last chunk, the whole snapshot is
-    /// verified and durable, and will be installed at the node's next start.
-    SnapshotStaged {
-        /// The snapshot.
-        snapshot: SnapshotId,
-        /// The number of the chunk.
-        number: u64,
-    },
-    /// A negative response to [`Output::StageSnapshot`]: the chunk or the whole snapshot failed verification. The
-    /// staged data is discarded.
-    SnapshotRefused {
-        /// The snapshot.
-        snapshot: SnapshotId,
-    },
-    /// The free disk space has changed. It is [`DiskSpace::Ample`] until the first report.
-    Space(DiskSpace),
-    /// The path to a peer as the transport measures it.
-    Path {
-        /// The peer.
-        node: NodeId,
-        /// The path.
-        path: PeerPath,
-    },
-    /// N1: messages between this node and the peer may have been lost, because a connection closed or a queue was full.
-    /// Messages sent from now on either arrive or cause another such input.
-    Broken {
-        /// The peer.
-        node: NodeId,
-    },
-    /// E4: requests a leadership transfer. The outcome is [`Outcome::HandedOver`] or [`Outcome::Stays`].
-    HandOver {
-        /// The request ID, from [`RequestId::non_command`].
-        id: RequestId,
-        /// The target node, [`PREFERRED_SUCCESSOR`](crate::PREFERRED_SUCCESSOR), or `None` for the best available one.
-        to: Option<NodeId>,
-    },
-    /// Sets this node's reluctance, which delays its campaigns relative to other nodes. A node with 0 campaigns first.
-    Reluctance(u32),
-    /// Sets the nodes that are in maintenance, and so may stop at any moment (V6).
-    OnLeave(Vec<NodeId>),
-    /// D10, D15: enables or disables local reads. `Some` enables them, and gives the time for which a write may be
-    /// delayed for coalescing. `None`, the initial state, sends reads through the leader. Before passing `Some`, the
-    /// node must ensure that [`has_lent`](crate::ReadLeaseOptions::has_lent) will be set after every later restart.
-    ReadEverywhere(Option<Duration>),
-    /// The time given by [`Replica::deadline`](crate::Replica::deadline) was reached.
-    Tick,
-}
-
-/// An action that the node must perform. Outputs must be performed in order.
+/// An action that the node must perform. Outputs must be performed in order, and none may be ignored.
 #[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
 pub enum Output {
     /// Make records durable, then send the messages that depend on them.
     Write(Write),
@@ -185,8 +52,8 @@ pub enum Output {
     Apply(Entry),
     /// Respond to a client's request. Commands that succeed are answered by the applier instead.
     Answer(RequestId, Outcome),
-    /// K2: answer this query with [`Input::Told`]. This node is the leader, and was already the leader when the query
-    /// arrived.
+    /// K2: answer this query with [`Input::QueryResponse`]. This node is the leader, and was already the leader when
+    /// the query arrived.
     Question(LeaderQuery),
     /// Read chosen values back from the journal for a peer that is far behind.
     Load {

@@ -342,18 +342,8 @@ impl Replica {
         self.election.leader = None;
     }
 
-    /// E9: reports that the port of `node` is closed, so that its process has probably exited. If that node is the
-    /// leader, this node starts its pre-vote after one missed heartbeat instead of an election timeout. If it is a relay
-    /// of this leader, it is bypassed (N7). The report may be false or repeated. Like [`Replica::step`], this may change
-    /// the replica's deadline and produce outputs.
-    pub fn on_port_closed(&mut self, now: Time, node: NodeId) {
-        self.on_port_closed_with(now, node, 0);
-    }
-
-    /// Like [`Replica::on_port_closed`], if every possible leader except `node` has at least `min_reluctance`. That part
-    /// of this node's reluctance does not delay its pre-vote. A wrong value can delay an election or change its winner.
-    pub fn on_port_closed_with(&mut self, now: Time, node: NodeId, min_reluctance: u32) {
-        self.cx.begin_step(now);
+    /// E9, N7: shortens the wait for a leader whose port is closed, or bypasses such a relay.
+    pub(crate) fn on_closed_port(&mut self, node: NodeId, min_reluctance: u32) {
         if let Some(leading) = self.role.leading_mut() {
             leading.avoid_relay(&mut self.cx, node);
         } else if matches!(self.role, Role::Follower)
@@ -364,10 +354,8 @@ impl Replica {
         }
     }
 
-    /// E14: reports that `node` does not respond, so that its round trip lengthens no timeout until the next
-    /// [`Input::Path`](crate::Input::Path) for it. The report may be false or repeated. Like [`Replica::step`], this may
-    /// change the replica's deadline.
-    pub fn on_path_down(&mut self, now: Time, node: NodeId) {
+    /// E14: shortens the election timeout if the round trip to `node` has lengthened it.
+    pub(crate) fn on_unresponsive_peer(&mut self, now: Time, node: NodeId) {
         let timeout = self.cx.effective_timeout();
         if !self.cx.paths.mark_down(node) || self.cx.effective_timeout() >= timeout {
             return;
@@ -380,11 +368,8 @@ impl Replica {
         }
     }
 
-    /// K6: reports the lease term in the applied log ([`Lessor::term`](crate::Lessor::term)). A leader with a lower
-    /// ballot could neither renew nor expire client leases, so it steps down, and the next campaign exceeds the term.
-    /// Such a leader exists if the quorums of two configurations do not intersect. Like [`Replica::step`], this may
-    /// change the replica's deadline and produce outputs.
-    pub fn on_logged_term(&mut self, now: Time, term: Ballot) {
+    /// K6: steps down if the ballot of this node is below the lease term in the applied log.
+    pub(crate) fn on_lease_term(&mut self, now: Time, term: Ballot) {
         wrong!(LoggedTermIgnored => return);
         self.election.highest = self.election.highest.max(term);
         if self.own_ballot().is_some_and(|own| own < term) {

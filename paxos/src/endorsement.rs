@@ -16,11 +16,11 @@ use quorum::{Phase, QuorumSystem};
 use crate::ballot::Ballot;
 use crate::configurations::index_of;
 use crate::context::Context;
-use crate::extension::{Endorse, Endorsement, Extension};
-use crate::message::MemberId;
+use crate::message::{Endorse, Endorsement, MemberId};
 use crate::mutant::{Mutant, mutated};
 use crate::replica::Replica;
 use crate::time::Time;
+use crate::wire::Message;
 
 /// The last request of one reader that one member has endorsed.
 #[derive(Clone, Copy, Hash, Debug)]
@@ -133,7 +133,7 @@ impl Replica {
             if member == me {
                 self.on_endorse(me, request);
             } else {
-                self.cx.send(member, Extension::Endorse(request).to_message());
+                self.cx.send(member, Message::Endorse(request));
             }
         }
     }
@@ -153,7 +153,7 @@ impl Replica {
                 batch,
                 promised: self.acceptor.promised(),
             };
-            self.cx.send(leader, Extension::Endorsement(endorsement).to_message());
+            self.cx.send(leader, Message::Endorsement(endorsement));
         }
     }
 

@@ -10,7 +10,7 @@ impl Replica {
     /// matters about a write is whether it is durable.
     ///
     /// # Panics
-    /// If the replica has pending outputs. Drain [`Replica::next_output`] first.
+    /// If the replica has pending outputs. Drain [`Replica::poll_output`] first.
     pub fn fingerprint(&self, into: &mut impl Hasher) {
         let Replica {
             cx,

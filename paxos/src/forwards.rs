@@ -13,7 +13,7 @@ use crate::ballot::Ballot;
 use crate::context::Context;
 use crate::effect::{Outcome, Output, RejectionReason, RequestId, UnknownOutcome};
 use crate::election::Role;
-use crate::message::{self, MemberId, Message};
+use crate::message::{self, MemberId};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::outstanding::QueuedRequest;
 use crate::proposals::ProposalTracker;
@@ -21,6 +21,7 @@ use crate::queue::QueuedCommand;
 use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::Command;
+use crate::wire::Message;
 
 /// The maximum number of missing message numbers that are remembered in case their messages arrive late. Older missing
 /// numbers are treated as already handled.

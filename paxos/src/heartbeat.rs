@@ -10,10 +10,11 @@ use crate::event::Event;
 use crate::leader::LeaderState;
 use crate::leader_context::LeaderContext;
 use crate::lease::HeartbeatTiming;
-use crate::message::{self, MemberId, Message};
+use crate::message::{self, MemberId};
 use crate::mutant::{Mutant, mutated};
 use crate::replica::Replica;
 use crate::time::Time;
+use crate::wire::Message;
 
 /// A10: the leader distributes all members' watermarks once in this many heartbeat rounds.
 const WATERMARK_GOSSIP_ROUNDS: u64 = 8;

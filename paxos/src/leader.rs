@@ -17,7 +17,7 @@ use crate::far_clients::FarClients;
 use crate::follower::Followers;
 use crate::heartbeat::HeartbeatState;
 use crate::leader_context::LeaderContext;
-use crate::message::{self, Envelope, MemberId};
+use crate::message::{self, MemberId};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::mutant_helpers::invent_vote;
 use crate::phase_one::PhaseOne;
@@ -30,6 +30,7 @@ use crate::retirement::PendingRemovals;
 use crate::time::Time;
 use crate::transfer::LeadershipTransfer;
 use crate::value::Value;
+use crate::wire::Envelope;
 
 /// A proposal whose slot is not in the chosen prefix yet. Its value is in the log.
 #[derive(Clone, Hash, Debug)]

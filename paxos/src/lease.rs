@@ -258,9 +258,8 @@ impl LeaderState {
 }
 
 impl Replica {
-    /// D4: extends the wait after a restart, because an earlier process may have granted leases of this `duration`. Call
-    /// it before the first input if [`Options::lease`] has been shortened or removed.
-    pub fn assume_earlier_lease(&mut self, duration: Duration) {
+    /// D4: extends the wait after a restart, because an earlier process may have granted leases of this `duration`.
+    pub(crate) fn on_earlier_lease(&mut self, duration: Duration) {
         self.leases.free_at = self.leases.free_at.max(self.cx.now + duration);
     }
 

@@ -14,7 +14,7 @@
 //! | `context` | shared state: options, time, log, configurations, paths, disk, outputs |
 //! | `leader_context` | the leader's state, borrowed together with the other components |
 //! | `log`, `ballot`, `value` | the slots that a node holds, their ballots and content |
-//! | `message`, `member` | the messages between nodes, and their addresses |
+//! | `wire`, `message`, `member` | the table of messages between nodes, their content, and their addresses |
 //! | `numbering` | ballot rounds and process numbers that are unique to an incarnation (L12, X4) |
 //! | `acceptor` | promises and votes (A1–A3, A8, A9, L10) |
 //! | `leader` | proposals, counting votes, announcing (L3–L5, L8) |
@@ -66,6 +66,11 @@
 //! Only test builds contain them.
 //!
 //! The meaning of commands and the detection of duplicates (X1) belong to the state machine, not to this crate.
+//!
+//! `deprecated` adapts the items of earlier releases to the current ones. Nothing else depends on it.
+//!
+//! [`Input`]: effect::Input
+//! [`Output`]: effect::Output
 #![no_std]
 
 extern crate alloc;
@@ -86,11 +91,10 @@ mod codec;
 mod configurations;
 mod context;
 mod deprecated;
-mod effect;
+pub mod effect;
 mod election;
 mod endorsement;
 mod event;
-pub mod extension;
 mod far_clients;
 mod fingerprint;
 mod fitness;
@@ -136,6 +140,7 @@ mod transfer;
 mod trimming;
 mod value;
 mod watermark;
+pub mod wire;
 mod witness;
 
 pub use ballot::{Ballot, Slot};
@@ -144,14 +149,13 @@ pub use codec::{CodecError, EncodedChunks};
 pub use configurations::Configurations;
 pub use deprecated::*;
 pub use effect::{
-    DiskSpace, Entry, Input, JournalEntry, Outcome, Output, Record, RejectionReason, RequestId, UnknownOutcome, Write,
-    WriteId,
+    DiskSpace, Entry, JournalEntry, Outcome, Record, RejectionReason, RequestId, UnknownOutcome, WriteId,
 };
 pub use event::{Event, ReadSource, RetentionEndReason, SnapshotAbortReason};
 pub use lease::{AckTiming, HeartbeatTiming, LeaseOptions, LeaseRelease, ProcessTime};
 pub use lessor::{Lessor, RenewalResult, TimeToLive, is_expiry_valid};
 pub use local_reads::{ReadLeaseDenial, ReadLeaseOptions, ReadLeaseStatus};
-pub use message::{ClusterId, Envelope, MemberId, Message, MessagePriority, SnapshotId, Vote};
+pub use message::{ClusterId, MemberId, MessagePriority, SnapshotId, Vote};
 pub use numbering::next_process_number;
 pub use options::{Options, RecoveredState};
 pub use paths::PeerPath;

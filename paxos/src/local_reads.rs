@@ -25,14 +25,15 @@ use crate::follower::FollowerProgress;
 use crate::leader::LeaderState;
 use crate::leader_context::LeaderContext;
 use crate::lease::LeaseOptions;
-use crate::message::{self, MemberId, Message};
+use crate::message::{self, MemberId};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::proposals::ProposalTracker;
 use crate::read_lease::{CoalesceMode, LeasePrefix, ReadLease, ReadLeases};
 use crate::replica::Replica;
 use crate::time::Time;
+use crate::wire::Message;
 
-/// The options of local reads, which [`Input::ReadEverywhere`](crate::Input::ReadEverywhere) enables.
+/// The options of local reads, which [`Input::LocalReads`](crate::effect::Input::LocalReads) enables.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct ReadLeaseOptions {
     /// The leader lease to use during local reads if [`Options::lease`](crate::Options::lease) is `None`.

@@ -1,7 +1,6 @@
-//! The messages between nodes.
+//! The content of each message between nodes. [`wire`](crate::wire) has the table of all messages.
 
 use alloc::vec::Vec;
-use core::fmt;
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -16,21 +15,6 @@ use crate::value::{Command, Value};
 use crate::watermark::DiskWatermark;
 
 pub use crate::deprecated::in_message::*;
-
-/// A message with its full address (A8).
-#[derive(Clone, PartialEq, Debug)]
-pub struct Envelope {
-    /// The cluster that the message belongs to.
-    pub cluster: ClusterId,
-    /// The sender.
-    pub from: MemberId,
-    /// The receiver.
-    pub to: MemberId,
-    /// The newest configuration that the sender knows.
-    pub epoch: Epoch,
-    /// The message.
-    pub message: Message,
-}
 
 /// A vote that an acceptor reports in a promise.
 #[derive(Clone, PartialEq, Debug)]
@@ -62,55 +46,6 @@ pub enum MessagePriority {
     Replication,
     /// Catch-up, which may be large and can wait.
     Bulk,
-}
-
-/// Declares [`Message`], with a variant for each of these structs.
-macro_rules! messages {
-    ($($name:ident),+ $(,)?) => {
-        /// A message between two nodes.
-        #[derive(Clone, PartialEq)]
-        pub enum Message {
-            $(#[doc = concat!("See [`", stringify!($name), "`].")] $name($name),)+
-        }
-
-        impl fmt::Debug for Message {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                match self {
-                    $(Message::$name(message) => message.fmt(f),)+
-                }
-            }
-        }
-    };
-}
-messages! {
-    Canvass,
-    CanvassReply,
-    Prepare,
-    Promise,
-    Accept,
-    Accepted,
-    Reject,
-    Decided,
-    Commit,
-    Relay,
-    Heartbeat,
-    HeartbeatAck,
-    HandOver,
-    Forward,
-    ForwardRefused,
-    ForwardChange,
-    Retired,
-    ReadIndex,
-    ReadIndexReply,
-    ReadLease,
-    Ask,
-    Told,
-    Fetch,
-    Chosen,
-    Trimmed,
-    AskSnapshot,
-    SnapshotPiece,
-    SnapshotGone,
 }
 
 /// E1: a pre-vote request, sent before a node raises its ballot. It asks whether the receiver has lost its leader too,
@@ -169,7 +104,7 @@ impl TransferStep {
     }
 }
 
-/// The response to a pre-vote request, [`Message::Canvass`].
+/// The response to a pre-vote request, [`Canvass`].
 #[derive(Clone, PartialEq, Debug)]
 pub struct CanvassReply {
     /// The attempt that is answered.
@@ -365,7 +300,7 @@ pub struct ForwardRefused {
 }
 
 /// A configuration change forwarded to the leader of `ballot`. No other leader may accept it. It shares its numbering
-/// with [`Message::Forward`].
+/// with [`Forward`].
 #[derive(Clone, PartialEq, Debug)]
 pub struct ForwardChange {
     /// The ballot under which the sender believes the receiver to lead.
@@ -394,7 +329,7 @@ pub struct ReadIndex {
     pub batch: u64,
 }
 
-/// Answer to [`Message::ReadIndex`].
+/// Answer to [`ReadIndex`].
 #[derive(Clone, PartialEq, Debug)]
 pub struct ReadIndexReply {
     /// The boot ID of the requesting process.
@@ -429,7 +364,7 @@ pub struct Ask {
     pub question: Bytes,
 }
 
-/// The response to a query, [`Message::Ask`]. It also carries [extensions](crate::extension).
+/// The response to a query, [`Ask`].
 #[derive(Clone, PartialEq, Debug)]
 pub struct Told {
     /// The boot ID of the requesting process.
@@ -501,46 +436,37 @@ pub struct SnapshotGone {
     pub snapshot: Option<SnapshotId>,
 }
 
-impl Message {
-    /// Returns the message's ballot, if only the leader of that ballot may send the message.
-    pub(crate) fn leader_ballot(&self) -> Option<Ballot> {
-        match self {
-            Message::Prepare(Prepare { ballot, .. })
-            | Message::Accept(Accept { ballot, .. })
-            | Message::Commit(Commit { ballot, .. })
-            | Message::Heartbeat(Heartbeat { ballot, .. }) => Some(*ballot),
-            Message::HandOver(HandOver { release, .. }) => Some(release.ballot),
-            _ => None,
-        }
-    }
+/// D17: asks the receiver to endorse the sender's [`ReadIndex`] request.
+#[derive(Copy, Clone, PartialEq, Eq, Debug)]
+pub struct Endorse {
+    /// The node to which the request was sent.
+    pub leader: MemberId,
+    /// The boot ID of the requesting process.
+    pub boot: u64,
+    /// The number of the request.
+    pub batch: u64,
+}
 
-    /// Returns the first wire version that has this message. It must not be sent to an older peer.
-    #[must_use]
-    pub fn since(&self) -> u16 {
-        match self {
-            Message::ReadLease(_) => 10,
-            Message::Relay(_) => 7,
-            Message::Ask(_) | Message::Told(_) => 6,
-            _ => 5,
-        }
-    }
+/// D17: reports the sender's promise, at a time when the reads of a [`ReadIndex`] request had arrived.
+#[derive(Copy, Clone, PartialEq, Eq, Debug)]
+pub struct Endorsement {
+    /// The node that has sent the request.
+    pub reader: MemberId,
+    /// The boot ID of the requesting process.
+    pub boot: u64,
+    /// The number of the request.
+    pub batch: u64,
+    /// The highest ballot that the sender has promised.
+    pub promised: Ballot,
+}
 
-    /// Returns the priority, which selects the stream that carries the message.
-    #[must_use]
-    pub fn urgency(&self) -> MessagePriority {
-        match self {
-            Message::Accept(_)
-            | Message::Commit(_)
-            | Message::Relay(_)
-            | Message::Forward(_)
-            | Message::ForwardChange(_) => MessagePriority::Replication,
-            Message::Fetch(_)
-            | Message::Chosen(_)
-            | Message::Trimmed(_)
-            | Message::AskSnapshot(_)
-            | Message::SnapshotPiece(_)
-            | Message::SnapshotGone(_) => MessagePriority::Bulk,
-            _ => MessagePriority::Control,
-        }
-    }
+/// X7: asks a leader not to propose consecutive requests that the sender has forwarded.
+#[derive(Copy, Clone, PartialEq, Eq, Debug)]
+pub struct Withdraw {
+    /// The boot ID of the sending process.
+    pub boot: u64,
+    /// The sequence number of the first request.
+    pub first: u64,
+    /// The sequence number of the last request.
+    pub last: u64,
 }

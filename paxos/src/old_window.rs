@@ -11,15 +11,6 @@
 use crate::ballot::Slot;
 use crate::context::Context;
 use crate::mutant::{Mutant, mutated, wrong};
-use crate::replica::Replica;
-
-impl Replica {
-    /// Turns rule L13 off, as in releases before 0.5: a new leader then fills no window with no-ops. Tests use this for
-    /// mixed versions and for short logs. Call it before the first input.
-    pub fn leave_old_window_open(&mut self) {
-        self.cx.closes_old_window = false;
-    }
-}
 
 impl Context {
     /// Returns the horizon of a leader whose phase 1 has found no vote and no chosen value above `found`.

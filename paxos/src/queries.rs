@@ -17,9 +17,10 @@ use bytes::Bytes;
 use crate::ballot::{Ballot, Slot};
 use crate::context::Context;
 use crate::effect::{Outcome, Output, RejectionReason, RequestId};
-use crate::message::{self, MemberId, Message};
+use crate::message::{self, MemberId};
 use crate::replica::Replica;
 use crate::time::Time;
+use crate::wire::Message;
 
 /// Identifies a query, and the process that awaits its answer.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]

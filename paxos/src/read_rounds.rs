@@ -17,12 +17,13 @@ use crate::event::ReadSource;
 use crate::follower::Followers;
 use crate::leader::LeaderState;
 use crate::leader_context::LeaderContext;
-use crate::message::{self, MemberId, Message};
+use crate::message::{self, MemberId};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::queries::LeaderQuery;
 use crate::reads::PendingRead;
 use crate::replica::{Replica, members};
 use crate::time::Time;
+use crate::wire::Message;
 
 /// A request that waits for a confirmation round.
 #[derive(Clone, Hash, Debug)]

@@ -12,10 +12,11 @@ use crate::context::Context;
 use crate::effect::{Outcome, Output, RejectionReason, RequestId};
 use crate::election::Role;
 use crate::event::{Event, ReadSource};
-use crate::message::{self, MemberId, Message};
+use crate::message::{self, MemberId};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::time::Time;
+use crate::wire::Message;
 
 #[derive(Clone, Copy, Hash, Debug)]
 pub(crate) struct PendingRead {

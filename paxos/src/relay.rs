@@ -24,11 +24,12 @@ use crate::context::Context;
 use crate::event::Event;
 use crate::follower::FollowerProgress;
 use crate::leader::LeaderState;
-use crate::message::{self, MemberId, Message};
+use crate::message::{self, MemberId};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::Value;
+use crate::wire::Message;
 
 /// How long the leader sends directly to a member that its relay did not reach, or to a relay that did not respond.
 const BYPASS_DURATION: Duration = Duration::from_secs(5);
@@ -104,7 +105,7 @@ impl Hash for RelayRegionTraffic {
 impl message::Relay {
     /// Converts this to the plain `Accept` or `Commit` that it carries.
     #[must_use]
-    pub fn into_message(self) -> Message {
+    pub fn into_inner(self) -> Message {
         let (ballot, chosen) = (self.ballot, self.chosen);
         match self.proposal {
             Some((slot, value)) => Message::Accept(message::Accept {
@@ -289,7 +290,7 @@ impl LeaderState {
                 named,
             };
             let message = if plain {
-                relay.into_message()
+                relay.into_inner()
             } else {
                 Message::Relay(relay)
             };
@@ -395,7 +396,7 @@ impl Replica {
                 .send(head, Message::Relay(message::Relay { to, ..relay.clone() }));
         }
         let witnesses = core::mem::take(&mut relay.witnesses);
-        match relay.into_message() {
+        match relay.into_inner() {
             Message::Accept(accept) => self.on_accept(from, accept, &witnesses),
             said => self.on_message(from, said),
         }

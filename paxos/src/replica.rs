@@ -16,13 +16,12 @@ use crate::context::Context;
 use crate::effect::{Input, Outcome, Output, Record, RejectionReason, WriteId};
 use crate::election::{Election, Role};
 use crate::event::Event;
-use crate::extension::Extension;
 use crate::fitness::StorageWait;
 use crate::learner::Learner;
 use crate::lease::LeaseState;
 use crate::local_reads::ReadLeaseState;
 use crate::log::Log;
-use crate::message::{self, Envelope, MemberId, Message};
+use crate::message::{self, MemberId};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::mutant_helpers::and_one_of;
 use crate::options::{Options, RecoveredState};
@@ -36,6 +35,7 @@ use crate::time::Time;
 use crate::transfer::FollowerTransferState;
 use crate::trimming::LogTrimmer;
 use crate::watermark::{DiskWatermark, Watermarks};
+use crate::wire::{Envelope, Message};
 use crate::witness::Witness;
 
 /// The reason for a replica's next deadline.
@@ -57,8 +57,8 @@ pub enum WakeReason {
 
 /// One node of the protocol: acceptor, learner and, at times, leader.
 ///
-/// A replica performs no I/O. Pass it inputs with [`step`](Replica::step), perform the outputs of
-/// [`next_output`](Replica::next_output) until there are none, and step it again at its
+/// A replica performs no I/O. Pass it inputs with [`Replica::handle_input`], perform the outputs of
+/// [`Replica::poll_output`] until there are none, and pass it [`Input::Tick`] at its
 /// [`deadline`](Replica::deadline).
 #[derive(Clone, Debug)]
 pub struct Replica {
@@ -141,9 +141,11 @@ impl Replica {
         replica
     }
 
-    /// Processes one input. This never fails or blocks. The results are returned by [`Replica::next_output`].
-    pub fn step(&mut self, now: Time, input: Input) {
-        self.cx.begin_step(now);
+    /// Processes one input. This never fails or blocks. The results are returned by [`Replica::poll_output`].
+    pub fn handle_input(&mut self, now: Time, input: Input) {
+        if !input.is_passive() {
+            self.cx.begin_step(now);
+        }
         match input {
             Input::Receive(envelope) => self.on_envelope(envelope),
             Input::Propose { id, payload, deadline } => self.on_propose(id, payload, deadline),
@@ -153,16 +155,13 @@ impl Replica {
                 waivers,
                 deadline,
             } => self.on_reconfigure(id, configuration, waivers, deadline),
-            Input::Read { id, .. } | Input::Ask { id, .. } if self.reconfiguration.is_removed() => {
+            Input::Read { id, .. } | Input::Query { id, .. } if self.reconfiguration.is_removed() => {
                 self.cx
                     .output(Output::Answer(id, Outcome::Refused(RejectionReason::NoLeader)));
             }
             Input::Read { id, deadline } => self.on_read(id, deadline),
-            Input::Ask { id, question, deadline } => self.on_client_query(id, question, deadline),
-            Input::Told {
-                inquirer,
-                answer: respond_after_writes,
-            } => self.queries.respond(&mut self.cx, inquirer, Ok(respond_after_writes)),
+            Input::Query { id, question, deadline } => self.on_client_query(id, question, deadline),
+            Input::QueryResponse { inquirer, answer } => self.queries.respond(&mut self.cx, inquirer, Ok(answer)),
             Input::Persisted(write) => self.on_persisted(write),
             Input::Applied(slot) => self.on_applied(slot),
             Input::Flushed(slot) => self.on_flushed(slot),
@@ -183,27 +182,39 @@ impl Replica {
             Input::SnapshotRefused { snapshot } => self.on_snapshot_refused(snapshot),
             Input::Space(level) => self.on_space(level),
             Input::Path { node, path } => self.cx.paths.update(node, path),
-            Input::Broken { node } => self.on_connection_loss(node),
-            Input::HandOver { id, to } => self.on_transfer_request(id, to),
+            Input::MessagesLost { node } => self.on_connection_loss(node),
+            Input::TransferLeadership { id, to } => self.on_transfer_request(id, to),
             Input::Reluctance(reluctance) => self.cx.options.reluctance = reluctance,
-            Input::OnLeave(nodes) => self.cx.in_maintenance = nodes,
-            Input::ReadEverywhere(write_within) => self.set_local_reads(write_within),
+            Input::Maintenance(nodes) => self.cx.in_maintenance = nodes,
+            Input::LocalReads(write_within) => self.set_local_reads(write_within),
+            Input::Cancel(requests) => self.on_cancel(&requests),
+            Input::PortClosed { node, min_reluctance } => self.on_closed_port(node, min_reluctance),
+            Input::PathDown(node) => self.on_unresponsive_peer(now, node),
+            Input::LoggedTerm(term) => self.on_lease_term(now, term),
+            Input::PostponeSnapshot(snapshot) => self.on_postpone_snapshot(snapshot),
+            Input::PauseValues(is_paused) => self.on_pause_values(is_paused),
+            Input::LimitPeerRetention(max_bytes) => self.on_limit_peer_retention(max_bytes),
+            Input::RetainLogAfter(slot) => self.on_retain_log_after(slot),
+            Input::LogSizes(runs) => self.on_log_sizes(runs),
+            Input::EarlierLease(duration) => self.on_earlier_lease(duration),
+            Input::ClockDifference(parts) => self.on_clock_difference(parts),
+            Input::LeaveOldWindowOpen => self.cx.closes_old_window = false,
             Input::Tick => self.on_tick(),
         }
     }
 
     /// Returns the oldest pending output, or `None` if there is none.
     ///
-    /// Commands and reads that arrived since the last `None` are batched here, so it is more efficient to step many
+    /// Commands and reads that arrived since the last `None` are batched here, so it is more efficient to pass many
     /// inputs before draining the outputs.
-    pub fn next_output(&mut self) -> Option<Output> {
+    pub fn poll_output(&mut self) -> Option<Output> {
         if self.cx.take_needs_advance() {
             self.advance();
         }
         self.cx.next_output()
     }
 
-    /// Returns when and why [`step`](Replica::step) must next be called with [`Input::Tick`], unless another input
+    /// Returns when and why [`Replica::handle_input`] must next be called with [`Input::Tick`], unless another input
     /// arrives first.
     #[must_use]
     pub fn deadline(&self) -> (Time, WakeReason) {
@@ -281,12 +292,7 @@ impl Replica {
             }
             return;
         }
-        match Extension::of(&message) {
-            Some(Extension::Endorse(request)) => self.on_endorse(from, request),
-            Some(Extension::Endorsement(endorsement)) => self.on_endorsement(from, &endorsement),
-            Some(Extension::Withdraw(withdraw)) => self.proposals.withdrawals.record(from.node, withdraw),
-            None => self.on_message(from, message),
-        }
+        self.on_message(from, message);
     }
 
     /// Dispatches a message to its handler.
@@ -324,6 +330,9 @@ impl Replica {
             Message::AskSnapshot(ask) => self.on_snapshot_request(from, ask),
             Message::SnapshotPiece(chunk) => self.on_snapshot_chunk(from, chunk),
             Message::SnapshotGone(gone) => self.on_snapshot_gone(from, gone.snapshot),
+            Message::Endorse(request) => self.on_endorse(from, request),
+            Message::Endorsement(endorsement) => self.on_endorsement(from, &endorsement),
+            Message::Withdraw(withdraw) => self.proposals.withdrawals.record(from.node, withdraw),
             Message::Retired(_) => unreachable!("`on_envelope` handles it, even from non-members"),
         }
     }

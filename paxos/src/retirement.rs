@@ -19,10 +19,11 @@ use crate::event::Event;
 use crate::follower::FollowerProgress;
 use crate::leader::LeaderState;
 use crate::leader_context::LeaderContext;
-use crate::message::{self, MemberId, Message};
+use crate::message::{self, MemberId};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::reconfiguration::Reconfiguration;
 use crate::replica::{Replica, members};
+use crate::wire::Message;
 
 /// For how many heartbeat rounds the leader notifies a removed member. A member that misses every notice finds out by
 /// probing its peers.

@@ -2,7 +2,8 @@
 //!
 //! A live connection delivers everything in order, however long that takes. A timer-based retransmission would queue
 //! behind the original, and waste bandwidth on a link that is already slow. So the transport reports when messages may
-//! have been lost ([`Input::Broken`](crate::Input::Broken)), and only then are all unanswered messages sent again.
+//! have been lost ([`Input::MessagesLost`](crate::effect::Input::MessagesLost)), and only then are all unanswered
+//! messages sent again.
 //!
 //! A peer may also drop a message silently, because its disk is full or busy, or it is too far behind. The leader
 //! detects this because responses arrive in order, and it periodically probes a member that does not respond at all.
@@ -15,10 +16,11 @@ use alloc::vec::Vec;
 use crate::ballot::Slot;
 use crate::context::Context;
 use crate::leader::LeaderState;
-use crate::message::{self, MemberId, Message};
+use crate::message::{self, MemberId};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::time::Time;
+use crate::wire::Message;
 
 /// One member's recent votes, from which the leader decides what to retransmit.
 #[derive(Clone, Copy, Hash, Debug)]

@@ -18,10 +18,11 @@ use crate::ballot::Slot;
 use crate::context::Context;
 use crate::effect::Output;
 use crate::event::{Event, SnapshotAbortReason};
-use crate::message::{self, MemberId, Message, SnapshotId};
+use crate::message::{self, MemberId, SnapshotId};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::time::Time;
+use crate::wire::Message;
 
 /// The maximum number of chunks that are requested but not staged yet.
 const MAX_CHUNKS_IN_FLIGHT: u64 = 4;
@@ -371,9 +372,8 @@ impl Replica {
         }
     }
 
-    /// E5: reports that the state machine rejects `snapshot` for lack of disk space. Call this before
-    /// [`Input::SnapshotRefused`](crate::Input), so that the next attempt backs off as it does after a full disk.
-    pub fn postpone_snapshot(&mut self, snapshot: SnapshotId) {
+    /// E5: aborts the transfer of `snapshot`, for which the state machine has no disk space.
+    pub(crate) fn on_postpone_snapshot(&mut self, snapshot: SnapshotId) {
         if self
             .snapshots
             .progress()

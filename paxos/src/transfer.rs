@@ -34,10 +34,11 @@ use crate::event::Event;
 use crate::leader::LeaderState;
 use crate::leader_context::LeaderContext;
 use crate::lease::LeaseRelease;
-use crate::message::{self, MemberId, Message};
+use crate::message::{self, MemberId};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::time::Time;
+use crate::wire::Message;
 
 /// For how many election timeouts a pre-vote waits for the leader's own vote: two writes of a disk that almost stalls.
 const OWN_VOTE_TIMEOUTS: u32 = 4;

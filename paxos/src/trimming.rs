@@ -105,7 +105,7 @@ impl LogTrimmer {
         trimming
     }
 
-    /// Splits runs of slots off the start of the first segment; see [`Replica::restore_log_sizes`].
+    /// Splits runs of slots off the start of the first segment; see `Input::LogSizes`.
     fn split_first_segment(&mut self, runs: impl IntoIterator<Item = (Slot, u64)>) {
         let Some(mut rest) = self.segments.pop_front() else {
             return;
@@ -338,29 +338,21 @@ impl LogTrimmer {
 }
 
 impl Replica {
-    /// Tells a new replica how [`RecoveredState::log_bytes`](crate::RecoveredState::log_bytes) is distributed. `runs`
-    /// has the last slot and the size of consecutive runs of slots, oldest first; any slots after them get the remainder.
-    ///
-    /// Without this call, all recovered slots are trimmed together as soon as the log exceeds a limit in bytes.
-    pub fn restore_log_sizes(&mut self, runs: impl IntoIterator<Item = (Slot, u64)>) {
+    /// Records the sizes of the recovered runs of slots.
+    pub(crate) fn on_log_sizes(&mut self, runs: impl IntoIterator<Item = (Slot, u64)>) {
         self.trimming.split_first_segment(runs);
     }
 
-    /// Keeps at most `max_bytes` of the log for members that are behind; they need a snapshot for anything older.
-    /// Slots that every member has flushed are trimmed at once, regardless of `keep_slots` and `trim_step`.
-    /// `None` restores the limits of the options. [`Replica::retain_log_after`] takes precedence.
-    ///
-    /// This may output a trim at once, because a cluster with full disks may have no leader whose heartbeat causes one.
-    pub fn limit_peer_retention(&mut self, max_bytes: Option<u64>) {
+    /// Trims at once, because a cluster with full disks may have no leader whose heartbeat causes a trim.
+    pub(crate) fn on_limit_peer_retention(&mut self, max_bytes: Option<u64>) {
         self.trimming.peer_retention_bytes = max_bytes;
         if max_bytes.is_some() {
             self.trimming.trim(&mut self.cx, &self.reconfiguration);
         }
     }
 
-    /// Keeps the slots after `slot` in the journal even if no member needs them, as long as the log is within
-    /// `max_log_slots` and `max_log_bytes`. `None` ends that. It takes effect at the next trim.
-    pub fn retain_log_after(&mut self, slot: Option<Slot>) {
+    /// Keeps the slots after `slot` from the next trim on.
+    pub(crate) fn on_retain_log_after(&mut self, slot: Option<Slot>) {
         self.trimming.retained_after = slot;
     }
 }

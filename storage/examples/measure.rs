@@ -8,10 +8,11 @@ use std::path::Path;
 use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 
-use paxos::{Ballot, Batch, ClusterId, Command as Logged, CommandId, Entry, Record, Slot, Value, Write, WriteId};
+use paxos::effect::Write;
+use paxos::{Ballot, Batch, ClusterId, Command as Logged, CommandId, Entry, Record, Slot, Value, WriteId};
 use prometheus::Registry;
 use quorum::{Incarnation, NodeId};
-use storage::journal::{Identity, Journal, JournalHooks, JournalSettings};
+use storage::journal::{Identity, Journal, JournalSettings, WriterHooks};
 use storage::machine::{Command, HEAD_CACHE_BYTES, Op, Put, Range, StateMachine, Txn};
 use storage::tables::{MemoryTables, RocksTables, StateSettings, Tables};
 
@@ -64,12 +65,12 @@ fn journal(dir: &Path, in_flight: u64, commands: u64) -> Result<(), Box<dyn Erro
     };
     Journal::create(dir, &identity)?;
     let (persisted, durable) = sync_channel(65_536);
-    let hooks = JournalHooks {
+    let hooks = WriterHooks {
         release: Box::new(drop),
         persisted: Box::new(move |id| _ = persisted.send(id)),
         failed: Box::new(|error| eprintln!("{error}")),
     };
-    let journal = Journal::open(dir, &identity, JournalSettings::default(), hooks, &Registry::new())?;
+    let journal = Journal::start(dir, &identity, JournalSettings::default(), hooks, &Registry::new())?;
     let batch: Vec<Logged> = (0..commands)
         .map(|sequence| put(sequence, sequence, sequence))
         .collect();
@@ -98,7 +99,7 @@ fn journal(dir: &Path, in_flight: u64, commands: u64) -> Result<(), Box<dyn Erro
                 then: Vec::new(),
             });
         }
-        journal.submit(writes)?;
+        journal.append(writes)?;
         done = durable.recv()?.0;
         done = durable.try_iter().last().map_or(done, |id| id.0);
         journal.trim(Slot(done.saturating_sub(20_000)));
@@ -161,7 +162,7 @@ fn puts<T: Tables>(name: &str, tables: T, keys: u64, batch: u64) -> Result<(), B
             .collect();
         let (begun, worked) = (Instant::now(), cpu_time());
         for entry in &entries {
-            machine.apply([entry], |_| true, |_, applied| drop(applied))?;
+            machine.apply_entries([entry], |_| true, |_, applied| drop(applied))?;
         }
         applying += begun.elapsed();
         working += cpu_time() - worked;
@@ -272,7 +273,7 @@ fn transactions<T: Tables>(machine: &mut StateMachine<T>, mut slot: u64, keys: u
         })
         .collect();
     let begun = cpu_time();
-    machine.apply(&entries, |_| true, |_, applied| drop(applied))?;
+    machine.apply_entries(&entries, |_| true, |_, applied| drop(applied))?;
     let each = (cpu_time() - begun).as_secs_f64() * 1e6 / 200_000.0;
     println!("  transactions of 100 puts: {each:.2} µs of CPU time a key");
     Ok(())

@@ -1,9 +1,15 @@
-//! The former names of public items, kept so that code written for earlier releases still compiles.
+//! Aliases and adapters for former public items, kept so that code written for earlier releases still compiles.
 //!
 //! Each submodule is re-exported by the public module whose aliases it holds. Renamed methods forward to their new names.
 //!
 //! Enums, unit structs and tuple structs with public fields are re-exported, because a type alias provides neither importable
 //! variants nor a constructor. Other types are aliases, because Rust does not warn about a deprecated re-export.
+
+#![allow(deprecated, reason = "the adapters refer to each other")]
+
+mod commands;
+#[cfg(feature = "rocks")]
+mod writes;
 
 #[cfg(feature = "rocks")]
 use std::path::Path;
@@ -64,16 +70,20 @@ pub(crate) mod root {
 
 #[cfg(feature = "rocks")]
 pub(crate) mod journal {
+    pub use super::writes::{JournalHooks, SubmitError};
+
     /// The former name of [`crate::journal::JournalReport`].
     #[deprecated(note = "renamed to `JournalReport`")]
     pub type JournalFindings = crate::journal::JournalReport;
 
     /// The former name of [`crate::journal::JournalHooks`].
-    #[deprecated(note = "renamed to `JournalHooks`")]
+    #[deprecated(note = "use `WriterHooks`")]
     pub type Hooks = crate::journal::JournalHooks;
 }
 
 pub(crate) mod machine {
+    pub use super::commands::{CommandResult, HASH_COMMAND, Reply};
+
     /// The former name of [`crate::machine::LogAvailability`].
     #[deprecated(note = "renamed to `LogAvailability`")]
     pub type Hearing = crate::machine::LogAvailability;
@@ -211,7 +221,7 @@ pub(crate) mod machine {
     pub type Summary = crate::machine::RangeSummary;
 
     /// The former name of [`crate::machine::CommandResult`].
-    #[deprecated(note = "renamed to `CommandResult`")]
+    #[deprecated(note = "use `reply::CommandResult`")]
     pub type Applied = crate::machine::CommandResult;
 
     /// The former name of [`crate::machine::KeyCounter`].

@@ -248,10 +248,11 @@ mod tests {
     use std::sync::mpsc::sync_channel;
 
     use base::rate_limit::RateLimit;
-    use paxos::{Batch, ClusterId, Command as Logged, CommandId, Entry, Record, Value, Write, WriteId};
+    use paxos::effect::Write;
+    use paxos::{Batch, ClusterId, Command as Logged, CommandId, Entry, Record, Value, WriteId};
     use prometheus::Registry;
     use quorum::{Incarnation, NodeId};
-    use storage::journal::{Identity, JournalHooks};
+    use storage::journal::{Identity, WriterHooks};
     use storage::machine::{Command, Put};
     use storage::{Store, StoreSettings};
     use tokio::sync::mpsc;
@@ -271,7 +272,7 @@ mod tests {
         };
         Store::create(dir, &identity).expect("an empty directory");
         let (persisted, heard) = sync_channel(1000);
-        let hooks = JournalHooks {
+        let hooks = WriterHooks {
             release: Box::new(drop),
             persisted: Box::new(move |id| _ = persisted.send(id)),
             failed: Box::new(|error| panic!("{error}")),
@@ -279,7 +280,7 @@ mod tests {
         let mut settings = StoreSettings::default();
         // A small memtable puts most entries into SST files.
         settings.journal.memtable_bytes = 64 << 10;
-        let mut store = Store::open(dir, &identity, settings, hooks, &Registry::new()).expect("a fresh store");
+        let mut store = Store::start(dir, &identity, settings, hooks, &Registry::new()).expect("a fresh store");
         for slot in 1..=SLOTS {
             let put = Put {
                 key: format!("key {slot}").into(),
@@ -303,12 +304,12 @@ mod tests {
                 records: vec![learned, Record::Chosen(slot)],
                 then: Vec::new(),
             };
-            store.journal.submit(vec![write]).expect("a short queue");
+            store.journal.append(vec![write]).expect("a short queue");
             while heard.recv().expect("the journal lives").0 < slot.0 {}
             let entry = Entry { slot, value };
             store
                 .machine
-                .apply(&[entry], |_| false, |_, _| {})
+                .apply_entries(&[entry], |_| false, |_, _| {})
                 .expect("a healthy disk");
         }
         store.machine.flusher().flush().expect("a healthy disk");

@@ -8,7 +8,8 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use paxos::{Input, Slot, WriteId};
+use paxos::effect::Input;
+use paxos::{Slot, WriteId};
 use quorum::NodeId;
 use settings::Settings;
 use settings::keyspace::DEFAULT;

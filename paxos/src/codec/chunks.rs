@@ -21,7 +21,7 @@ pub struct EncodedChunks {
 }
 
 /// The output buffer of an encoding in progress.
-pub(super) struct Encoder {
+pub(crate) struct Encoder {
     /// `None` if all bytes go into one chunk.
     before: Option<Vec<Bytes>>,
     last: BytesMut,
@@ -39,7 +39,7 @@ impl Encoder {
     }
 
     /// Returns the output of `write` in one buffer.
-    pub(super) fn contiguous(write: impl FnOnce(&mut Encoder)) -> Bytes {
+    pub(crate) fn contiguous(write: impl FnOnce(&mut Encoder)) -> Bytes {
         Encoder::append_to(BytesMut::with_capacity(INITIAL_CAPACITY), write).freeze()
     }
 

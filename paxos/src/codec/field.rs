@@ -9,7 +9,7 @@ use super::CodecError;
 use super::chunks::Encoder;
 
 /// A type that can be encoded and decoded as a field of a message.
-pub(super) trait Field: Sized {
+pub(crate) trait Field: Sized {
     fn put(&self, out: &mut Encoder);
     fn read(input: &mut Bytes) -> Result<Self, CodecError>;
 }

@@ -13,10 +13,11 @@ use quorum::Phase;
 use super::Role;
 use crate::ballot::Slot;
 use crate::event::Event;
-use crate::message::{self, Canvass, MemberId, Message, TransferStep};
+use crate::message::{self, Canvass, MemberId, TransferStep};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::time::Time;
+use crate::wire::Message;
 
 /// The attempt number of a request that only asks for the receiver's chosen prefix.
 const PROBE_ATTEMPT: u64 = 0;

@@ -20,10 +20,11 @@ use quorum::Phase;
 
 use crate::ballot::{Ballot, Slot};
 use crate::context::Context;
-use crate::message::{CanvassReply, MemberId, Message, TransferStep};
+use crate::message::{CanvassReply, MemberId, TransferStep};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::time::Time;
+use crate::wire::Message;
 
 /// The votes that the leader has collected for its successor.
 #[derive(Clone, Hash, Debug)]

@@ -12,9 +12,9 @@ use crate::leader::LeaderState;
 use crate::leader_context::LeaderContext;
 use crate::message::MemberId;
 
-/// As the target of [`Input::HandOver`](crate::Input::HandOver): the best member that is less reluctant than the leader,
-/// and whose backoff (E12) has ended. Without one, the request is rejected and no event is reported, so it can be
-/// repeated freely.
+/// As the target of [`Input::TransferLeadership`](crate::effect::Input::TransferLeadership): the best member that is
+/// less reluctant than the leader, and whose backoff (E12) has ended. Without one, the request is rejected and no event
+/// is reported, so it can be repeated freely.
 pub const PREFERRED_SUCCESSOR: NodeId = NodeId(u64::MAX);
 
 /// V6: the reluctance that a maintenance permit adds. The leader adds it for a member that reports less.

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use paxos::{CommandId, Input, Outcome, RejectionReason, RequestId, RiskWaivers, Slot, Time, Value};
+use paxos::effect::Input;
+use paxos::{CommandId, Outcome, RejectionReason, RequestId, RiskWaivers, Slot, Time, Value};
 use quorum::{Configuration, NodeId};
 
 use crate::cluster::Cluster;
@@ -60,7 +61,7 @@ impl Cluster {
     pub(crate) fn cancel_latest(&mut self, name: u64) {
         let node = self.node(name);
         if let Some(replica) = &mut node.replica {
-            replica.cancel(node.now, &[RequestId(node.last_request)]);
+            replica.handle_input(node.now, Input::Cancel(vec![RequestId(node.last_request)]));
         }
         self.drain(name);
     }
@@ -76,7 +77,7 @@ impl Cluster {
     /// Requests a leadership transfer at a node.
     pub(crate) fn transfer_leadership(&mut self, name: u64, to: Option<NodeId>) {
         let id = RequestId::non_command(0);
-        self.step(name, Input::HandOver { id, to });
+        self.step(name, Input::TransferLeadership { id, to });
     }
 
     /// Submits a read at a node.

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use paxos::{Envelope, Event, Input, Message, Replica, ReplicaRole, Time, WakeReason};
+use paxos::effect::Input;
+use paxos::wire::{Envelope, Message};
+use paxos::{Event, Replica, ReplicaRole, Time, WakeReason};
 use quorum::NodeId;
 
 use crate::cluster::Cluster;
@@ -129,7 +131,7 @@ impl Cluster {
         self.tick_until(name, |wake, _| wake != WakeReason::Expiry);
         if self.node(name).role() == Some(ReplicaRole::Leading) {
             for peer in self.names().into_iter().filter(|peer| *peer != name) {
-                self.step(name, Input::Broken { node: NodeId(peer) });
+                self.step(name, Input::MessagesLost { node: NodeId(peer) });
             }
         }
     }

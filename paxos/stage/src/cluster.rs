@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use paxos::{
-    Ballot, Configurations, DiskWatermark, Entry, Envelope, Input, MemberId, Message, Replica, ReplicaRole, Slot, Time,
-    Write, message,
-};
+use paxos::effect::{Input, Write};
+use paxos::wire::{Envelope, Message};
+use paxos::{Ballot, Configurations, DiskWatermark, Entry, MemberId, Replica, ReplicaRole, Slot, Time, message};
 use quorum::{Configuration, Epoch, Incarnation, NodeId};
 
 use crate::checker::InvariantChecker;
@@ -203,7 +202,7 @@ impl Cluster {
         let seed = self.setup.seed.wrapping_mul(1 << 16) + node.boot();
         let replica = node.replica.insert(Replica::new(options, recovered, seed, node.now));
         if !self.setup.closes_old_window {
-            replica.leave_old_window_open();
+            replica.handle_input(node.now, Input::LeaveOldWindowOpen);
         }
         self.checker.on_state(node.id.node, &node.machine);
         if self.setup.untimed {

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use paxos::{DiskSpace, Envelope, Input, LeaseOptions, Message, PeerPath, ReplicaRole, RiskWaivers};
+use paxos::effect::Input;
+use paxos::wire::{Envelope, Message};
+use paxos::{DiskSpace, LeaseOptions, PeerPath, ReplicaRole, RiskWaivers};
 use quorum::{NodeId, Role};
 
 use crate::cluster::Cluster;
@@ -123,7 +125,7 @@ impl Cluster {
                 let within = (within != "off").then(|| parse_duration(within)).transpose()?;
                 for name in self.named(names)? {
                     self.node(name).has_lent = true;
-                    self.step(name, Input::ReadEverywhere(within));
+                    self.step(name, Input::LocalReads(within));
                 }
             }
             ["silence", ref names @ .., long] => {

@@ -1,6 +1,7 @@
 //! The driver: it feeds the replicas, and performs their outputs on disks and state machines.
 
-use paxos::{Entry, Event, Input, Outcome, Output, Slot, Value, Write};
+use paxos::effect::{Input, Output, Write};
+use paxos::{Entry, Event, Outcome, Slot, Value};
 use quorum::NodeId;
 
 use crate::cluster::Cluster;
@@ -63,7 +64,7 @@ impl Cluster {
     pub(crate) fn feed(&mut self, name: u64, input: Input) {
         let node = self.node(name);
         if let Some(replica) = &mut node.replica {
-            replica.step(node.now, input);
+            replica.handle_input(node.now, input);
         }
     }
 
@@ -73,7 +74,7 @@ impl Cluster {
         for _ in 0..MAX_CONSECUTIVE_OUTPUTS {
             let node = self.node(name);
             let Some(replica) = &mut node.replica else { return };
-            if let Some(output) = replica.next_output() {
+            if let Some(output) = replica.poll_output() {
                 self.perform(name, output);
             } else if let Some(write) = node.writes.pop_front_if(|_| !node.writes_held) {
                 self.complete(name, write);
@@ -125,6 +126,7 @@ impl Cluster {
                 }
                 self.record(name, Step::Reported(event));
             }
+            other => unreachable!("the driver must perform every output: {other:?}"),
         }
     }
 

@@ -3,7 +3,9 @@
 use std::cmp::Reverse;
 use std::mem::discriminant;
 
-use paxos::{Envelope, Input, JournalEntry, Message};
+use paxos::JournalEntry;
+use paxos::effect::Input;
+use paxos::wire::{Envelope, Message};
 use quorum::NodeId;
 
 use crate::cluster::Cluster;
@@ -93,7 +95,13 @@ impl Cluster {
     pub(crate) fn report_closed_port(&mut self, name: u64, peer: u64, min_reluctance: u32) {
         let node = self.node(name);
         if let Some(replica) = &mut node.replica {
-            replica.on_port_closed_with(node.now, NodeId(peer), min_reluctance);
+            replica.handle_input(
+                node.now,
+                Input::PortClosed {
+                    node: NodeId(peer),
+                    min_reluctance,
+                },
+            );
             self.drain(name);
         }
     }
@@ -102,7 +110,7 @@ impl Cluster {
     pub(crate) fn report_path_down(&mut self, name: u64, peer: u64) {
         let node = self.node(name);
         if let Some(replica) = &mut node.replica {
-            replica.on_path_down(node.now, NodeId(peer));
+            replica.handle_input(node.now, Input::PathDown(NodeId(peer)));
             self.drain(name);
         }
     }
@@ -112,7 +120,7 @@ impl Cluster {
         let links = [(one, other), (other, one)];
         self.network.retain(|envelope| !links.contains(&endpoints(envelope)));
         for (name, peer) in links {
-            self.step(name, Input::Broken { node: NodeId(peer) });
+            self.step(name, Input::MessagesLost { node: NodeId(peer) });
         }
     }
 }

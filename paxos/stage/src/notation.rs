@@ -1,8 +1,8 @@
 //! Describes nodes, ballots, values and messages for scripts, scenario diagrams and the explorer's paths.
 
-use paxos::extension::Extension;
 use paxos::message::TransferStep;
-use paxos::{Ballot, Command, LeaseRelease, Message, Slot, SnapshotId, Value, Vote, message};
+use paxos::wire::Message;
+use paxos::{Ballot, Command, LeaseRelease, Slot, SnapshotId, Value, Vote, message};
 use quorum::NodeId;
 
 /// How nodes and commands are named in descriptions.
@@ -118,12 +118,10 @@ impl Notation {
                 format!("ReadLease: nothing above slot {prefix} for {}ms", span.as_millis())
             }
             Message::Ask(it) => format!("Ask {}", it.number),
-            Message::Told(it) => match Extension::of(message) {
-                Some(Extension::Endorse(it)) => format!("Endorse {}", it.batch),
-                Some(Extension::Endorsement(it)) => format!("Endorsement {}: promised {}", it.batch, b(it.promised)),
-                Some(Extension::Withdraw(it)) => format!("Withdraw requests {} to {}", it.first, it.last),
-                _ => format!("Told {}", it.number),
-            },
+            Message::Told(it) => format!("Told {}", it.number),
+            Message::Endorse(it) => format!("Endorse {}", it.batch),
+            Message::Endorsement(it) => format!("Endorsement {}: promised {}", it.batch, b(it.promised)),
+            Message::Withdraw(it) => format!("Withdraw requests {} to {}", it.first, it.last),
             Message::Fetch(it) => format!("Fetch slots {} to {}", it.from, it.to),
             Message::Chosen(it) => self.chosen(it),
             Message::Trimmed(it) => format!("Trimmed up to slot {}", it.trimmed),
@@ -134,6 +132,7 @@ impl Notation {
             }
             Message::SnapshotGone(_) => "SnapshotGone of any slot".to_owned(),
             Message::Retired(it) => format!("Retired by epoch {}", it.epoch),
+            other => format!("{other:?}"),
         }
     }
 
@@ -156,10 +155,7 @@ impl Notation {
         let to: Vec<String> = relay.to.iter().map(|member| (self.node)(member.node)).collect();
         let named = text_if(relay.named.is_some(), ", own by name");
         let onward = text_if(!to.is_empty(), format!(", for {} too", to.join(" ")));
-        format!(
-            "Relay of {}{named}{onward}",
-            self.message(&relay.clone().into_message())
-        )
+        format!("Relay of {}{named}{onward}", self.message(&relay.clone().into_inner()))
     }
 
     fn heartbeat(self, beat: &message::Heartbeat) -> String {

@@ -1,7 +1,8 @@
 //! Fake snapshots of three chunks that contain only their slot. The receiver gets the state of that slot from the
 //! checker.
 
-use paxos::{Input, Output, Slot, SnapshotId};
+use paxos::effect::{Input, Output};
+use paxos::{Slot, SnapshotId};
 
 use crate::cluster::Cluster;
 use crate::notation;

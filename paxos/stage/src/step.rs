@@ -1,6 +1,8 @@
 //! The steps of a node, as recorded by the cluster.
 
-use paxos::{Ballot, DiskWatermark, Envelope, Event, JournalEntry, Outcome, Record, Slot, Value, Write};
+use paxos::effect::Write;
+use paxos::wire::Envelope;
+use paxos::{Ballot, DiskWatermark, Event, JournalEntry, Outcome, Record, Slot, Value};
 use quorum::NodeId;
 
 /// Something that a node did, or that happened to it.

@@ -1,8 +1,9 @@
 //! Formats the nodes' steps as the lines of a script.
 
+use paxos::effect::Write;
+use paxos::wire::Envelope;
 use paxos::{
-    DiskWatermark, Envelope, Event, JournalEntry, Outcome, ReadSource, Record, RejectionReason, ReplicaRole, Status,
-    Value, Write,
+    DiskWatermark, Event, JournalEntry, Outcome, ReadSource, Record, RejectionReason, ReplicaRole, Status, Value,
 };
 
 use crate::cluster::{Cluster, Node};

@@ -3,8 +3,10 @@
 //! Each test plays commands of the `stage` crate. With the feature `mutants`, it plays them again without the rule under
 //! test, and they must then fail.
 
+use paxos::effect::Input;
 use paxos::mutant::Mutant;
-use paxos::{Ballot, Envelope, Message, ReplicaRole, Slot, Time, message};
+use paxos::wire::{Envelope, Message};
+use paxos::{Ballot, ReplicaRole, Slot, Time, message};
 use quorum::{Epoch, Incarnation, NodeId};
 use stage::Cluster;
 
@@ -301,7 +303,7 @@ fn a_nearly_full_disk_trims_the_slots_that_a_stopped_member_needs() {
         play(cluster, "crash 3; load 1 100; flush 1 2");
         let within_limits = status(cluster, 2).trimmed;
         let replica = cluster.node(2).replica.as_mut().expect("the node runs");
-        replica.limit_peer_retention(Some(0));
+        replica.handle_input(Time::ZERO, Input::LimitPeerRetention(Some(0)));
         status(cluster, 2).trimmed > within_limits
     });
 }
@@ -337,7 +339,7 @@ fn a_leader_below_the_logged_lease_term_is_replaced_by_one_above_it() {
                 .replica
                 .as_mut()
                 .expect("the node runs")
-                .on_logged_term(Time::ZERO, term);
+                .handle_input(Time::ZERO, Input::LoggedTerm(term));
         }
         recovers(cluster, 2) && status(cluster, 2).leader > Some(term)
     });

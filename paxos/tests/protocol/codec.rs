@@ -4,10 +4,11 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use paxos::wire::{Envelope, Message};
 use paxos::{
     AckTiming, Ballot, Batch, ChangeRejection, ClusterId, CodecError, Command, CommandId, ConfigChange, Configurations,
-    DiskWatermark, Envelope, HeartbeatTiming, JournalEntry, LeaseRelease, MemberId, Message, ProcessTime,
-    RejectionReason, RiskWaivers, Slot, SnapshotId, Time, Value, Vote, message,
+    DiskWatermark, HeartbeatTiming, JournalEntry, LeaseRelease, MemberId, ProcessTime, RejectionReason, RiskWaivers,
+    Slot, SnapshotId, Time, Value, Vote, message,
 };
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;

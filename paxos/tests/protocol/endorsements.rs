@@ -2,10 +2,9 @@
 //!
 //! With the feature `mutants`, each test of a safety rule runs again without that rule, and must then fail.
 
-use paxos::extension::{Endorse, Extension};
 use paxos::mutant::Mutant;
-use paxos::{MemberId, Message, message};
-use quorum::{Incarnation, NodeId};
+use paxos::wire::Message;
+use quorum::NodeId;
 use stage::Cluster;
 
 use crate::scenario::{check, play, recovers, split, status};
@@ -47,11 +46,11 @@ fn only_the_members_that_the_quorum_needs_are_asked() {
     let asked = |setup, commands: &str| {
         let mut cluster = led_by_node_1(setup);
         play(&mut cluster, &format!("{commands}; read 3"));
-        let extensions = cluster
+        let requests = cluster
             .network
             .iter()
-            .filter(|sent| Extension::of(&sent.message).is_some());
-        extensions.map(|sent| sent.to.node.0).collect::<Vec<_>>()
+            .filter(|sent| matches!(sent.message, Message::Endorse(_) | Message::Endorsement(_)));
+        requests.map(|sent| sent.to.node.0).collect::<Vec<_>>()
     };
     assert_eq!(asked("5 counts 4/2", "relays 3"), [0; 0]);
     assert_eq!(asked("5 majority", "relays 3 1 1ms"), [0; 0]);
@@ -70,40 +69,6 @@ fn the_round_confirms_a_read_whose_endorsements_are_lost() {
         cluster,
         "relays 3; read 3; deliver 3->1 ReadIndex; drop 3->*; deliver"
     ));
-}
-
-#[test]
-fn an_unknown_or_malformed_extension_is_ignored() {
-    let leader = MemberId {
-        node: NodeId(1),
-        incarnation: Incarnation(1),
-    };
-    let extension = Extension::Endorse(Endorse {
-        leader,
-        boot: 2,
-        batch: 3,
-    });
-    let Message::Told(told) = extension.to_message() else {
-        panic!("older builds ignore only a response");
-    };
-    let decode = |told| Extension::of(&Message::Told(told));
-    assert_eq!(decode(told.clone()), Some(extension));
-    assert_eq!(
-        decode(message::Told {
-            number: 99,
-            ..told.clone()
-        }),
-        None
-    );
-    assert_eq!(
-        decode(message::Told {
-            boot: 1,
-            ..told.clone()
-        }),
-        None
-    );
-    let result = told.result.clone().map(|fields| fields.slice(1..));
-    assert_eq!(decode(message::Told { result, ..told }), None);
 }
 
 #[test]

@@ -4,7 +4,8 @@
 //! These tests inject chosen values that the node did not request. Real peers send only requested values, so in
 //! practice this situation arises only after a restart, but the rule does not rely on that.
 
-use paxos::{ClusterId, Envelope, JournalEntry, Message, ReplicaRole, Slot, Value, message};
+use paxos::wire::{Envelope, Message};
+use paxos::{ClusterId, JournalEntry, ReplicaRole, Slot, Value, message};
 use quorum::Epoch;
 use stage::Cluster;
 

@@ -10,6 +10,7 @@ mod endorsements;
 mod late_writes;
 mod learned;
 mod parts;
+mod released_messages;
 mod reports;
 mod scripts;
 mod snapshots;

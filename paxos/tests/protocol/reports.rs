@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
-use paxos::{
-    ClusterId, Input, MemberId, Options, Output, RecoveredState, Replica, ReplicaRole, RequestId, Slot, Time, Write,
-};
+use paxos::effect::{Input, Output, Write};
+use paxos::{ClusterId, MemberId, Options, RecoveredState, Replica, ReplicaRole, RequestId, Slot, Time};
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role};
 
 const ME: MemberId = MemberId {
@@ -13,7 +12,7 @@ const ME: MemberId = MemberId {
     incarnation: Incarnation(1),
 };
 
-fn options() -> Options {
+pub(crate) fn options() -> Options {
     let member = Member {
         node: ME.node,
         incarnation: ME.incarnation,
@@ -48,14 +47,14 @@ struct SingleNode {
 
 impl SingleNode {
     fn step(&mut self, input: Input) {
-        self.replica.step(self.now, input);
-        while let Some(output) = self.replica.next_output() {
+        self.replica.handle_input(self.now, input);
+        while let Some(output) = self.replica.poll_output() {
             match output {
                 Output::Write(Write { id, then, .. }) => {
                     for envelope in then {
-                        self.replica.step(self.now, Input::Receive(envelope));
+                        self.replica.handle_input(self.now, Input::Receive(envelope));
                     }
-                    self.replica.step(self.now, Input::Persisted(id));
+                    self.replica.handle_input(self.now, Input::Persisted(id));
                 }
                 Output::Apply(entry) => self.handed = entry.slot,
                 _ => {}
@@ -88,8 +87,10 @@ fn a_nearly_full_disk_keeps_unflushed_and_retained_slots() {
     assert!(node.handed >= Slot(3));
     node.step(Input::Flushed(Slot(2)));
     let mut trimmed = |retained_after, max_bytes| {
-        node.replica.retain_log_after(retained_after);
-        node.replica.limit_peer_retention(max_bytes);
+        node.replica
+            .handle_input(node.now, Input::RetainLogAfter(retained_after));
+        node.replica
+            .handle_input(node.now, Input::LimitPeerRetention(max_bytes));
         node.replica.status().trimmed
     };
     assert_eq!(trimmed(None, Some(1000)), Slot::ZERO);
@@ -104,7 +105,8 @@ fn a_nearly_full_disk_keeps_no_slot_that_all_members_have_flushed() {
     node.now = node.now + options().heartbeat_interval * 2;
     node.step(Input::Tick);
     assert_eq!(node.replica.status().trimmed, Slot::ZERO, "the reserve is kept");
-    node.replica.limit_peer_retention(Some(u64::MAX));
+    node.replica
+        .handle_input(node.now, Input::LimitPeerRetention(Some(u64::MAX)));
     assert_eq!(node.replica.status().trimmed, Slot(2));
 }
 

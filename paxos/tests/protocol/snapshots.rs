@@ -1,8 +1,10 @@
 //! The choice of the peer that supplies missing slots or a snapshot (C3).
 
+use paxos::effect::Input;
 use paxos::message::Trimmed;
 use paxos::mutant::Mutant;
-use paxos::{Envelope, Input, Message, Slot, WakeReason};
+use paxos::wire::{Envelope, Message};
+use paxos::{Slot, WakeReason};
 use quorum::Epoch;
 use stage::{Cluster, watermark_confirmation};
 
@@ -35,8 +37,8 @@ fn assert_backs_off(cluster: &mut Cluster) {
     for _ in 0..200 {
         let (at, reason) = replica.deadline();
         wakes.extend((reason == WakeReason::CatchUp).then_some(at));
-        replica.step(at, Input::Tick);
-        while replica.next_output().is_some() {}
+        replica.handle_input(at, Input::Tick);
+        while replica.poll_output().is_some() {}
     }
     assert!(!wakes.is_empty());
     assert!(

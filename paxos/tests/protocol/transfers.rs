@@ -1,8 +1,10 @@
 //! Voluntary leadership transfers under faults that heartbeats do not reveal (E11 to E13, E15, E16).
 
+use paxos::effect::Input;
 use paxos::message::{CanvassReply, TransferStep};
 use paxos::mutant::Mutant;
-use paxos::{Ballot, DiskWatermark, Envelope, Message, PREFERRED_SUCCESSOR, ReplicaRole};
+use paxos::wire::{Envelope, Message};
+use paxos::{Ballot, DiskWatermark, PREFERRED_SUCCESSOR, ReplicaRole};
 use stage::Cluster;
 
 use crate::scenario::{check, play, recovers, split, status};
@@ -158,7 +160,7 @@ fn a_paused_leader_gives_way() {
             .replica
             .as_mut()
             .expect("the node runs")
-            .pause_values(true);
+            .handle_input(paxos::Time::ZERO, Input::PauseValues(true));
         recovers(cluster, 2)
     });
 }

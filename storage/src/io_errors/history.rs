@@ -6,9 +6,8 @@ use bytes::Bytes;
 use paxos::{Batch, CommandId, Entry, Slot, Value};
 use quorum::NodeId;
 
-use crate::machine::{
-    Command, CommandResult, Compact, DeleteRange, LeaseGrant, LeaseRevoke, Op, Put, StateMachine, Txn,
-};
+use crate::machine::reply::CommandResult;
+use crate::machine::{Command, Compact, DeleteRange, LeaseGrant, LeaseRevoke, Op, Put, StateMachine, Txn};
 use crate::tables::MemoryTables;
 
 pub(super) const KEYS: u64 = 200;
@@ -137,7 +136,7 @@ impl History {
         let mut machine = StateMachine::open(MemoryTables::new(), 0).unwrap();
         let mut results = Vec::new();
         machine
-            .apply(
+            .apply_entries(
                 self.entries(Slot::ZERO, slot),
                 |_| true,
                 |_, result| results.push(result),

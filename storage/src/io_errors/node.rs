@@ -3,15 +3,17 @@
 use std::path::Path;
 use std::sync::mpsc::{Receiver, sync_channel};
 
-use paxos::{ClusterId, Entry, Record, Slot, Write, WriteId};
+use paxos::effect::Write;
+use paxos::{ClusterId, Entry, Record, Slot, WriteId};
 use prometheus::Registry;
 use quorum::{Incarnation, NodeId};
 use tempfile::TempDir;
 
 use super::Fallible;
 use super::history::HISTORY;
-use crate::journal::{Identity, JournalError, JournalHooks};
-use crate::machine::{CommandResult, GcLimits};
+use crate::journal::{Identity, JournalError, WriterHooks};
+use crate::machine::GcLimits;
+use crate::machine::reply::CommandResult;
 use crate::tables::Tables as _;
 use crate::{Store, StoreSettings};
 
@@ -63,12 +65,12 @@ impl TestNode {
     pub(super) fn open(dir: &Path) -> Fallible<TestNode> {
         let (persisted, journal_events) = sync_channel(4);
         let failed = persisted.clone();
-        let hooks = JournalHooks {
+        let hooks = WriterHooks {
             release: Box::new(drop),
             persisted: Box::new(move |_| _ = persisted.send(Ok(()))),
             failed: Box::new(move |error| _ = failed.send(Err(error))),
         };
-        let store = Store::open(dir, &identity(), settings(), hooks, &Registry::new())?;
+        let store = Store::start(dir, &identity(), settings(), hooks, &Registry::new())?;
         let durable = store.recovered.chosen;
         Ok(TestNode {
             store,
@@ -93,7 +95,7 @@ impl TestNode {
     fn commit(&mut self, to: Slot) -> Fallible<()> {
         for Entry { slot, value } in HISTORY.entries(self.durable, to).iter().cloned() {
             let records = vec![Record::Learned { slot, value }, Record::Chosen(slot)];
-            self.store.journal.submit(vec![Write {
+            self.store.journal.append(vec![Write {
                 id: WriteId(slot.0),
                 records,
                 then: Vec::new(),
@@ -110,7 +112,7 @@ impl TestNode {
         let Store { journal, machine, .. } = &mut self.store;
         let (first, mut results) = (machine.progress().applied.next(), Vec::new());
         for (slot, value) in (first.0..).map(Slot).zip(journal.load(first, to, usize::MAX)?) {
-            machine.apply(&[Entry { slot, value }], |_| true, |_, result| results.push(result))?;
+            machine.apply_entries(&[Entry { slot, value }], |_| true, |_, result| results.push(result))?;
         }
         Ok(results)
     }

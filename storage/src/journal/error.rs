@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use paxos::{Slot, Write};
+use paxos::Slot;
+use paxos::effect::Write;
 use thiserror::Error;
 
 /// The journal has failed permanently (A5). Writes that were not reported as durable may or may not be on the disk.
@@ -23,7 +24,8 @@ pub enum JournalError {
 
 /// The submitted writes were not queued.
 #[derive(Clone, PartialEq, Debug, Error)]
-pub enum SubmitError {
+#[non_exhaustive]
+pub enum AppendError {
     /// Too many writes wait for the disk.
     #[error(
         "{queued_writes} writes with {queued_bytes} bytes are already queued: the disk hangs or is far too slow. Repair the disk, then start the node again"

@@ -6,7 +6,7 @@
 //! so that report covers all earlier writes (A4). New writes queue up during a sync, so a slower disk gets larger
 //! batches.
 //!
-//! The first failure is fatal (A5): no further message is sent, every later [`submit`](Journal::submit) is rejected,
+//! The first failure is fatal (A5): no further message is sent, every later [`submit`](Journal::append) is rejected,
 //! and the process must exit. A journal that may be damaged is not opened (A6). Only an incomplete last write is
 //! tolerated, because it was never acknowledged.
 //!
@@ -49,7 +49,7 @@ mod value_log;
 mod writer;
 
 pub use applied::{AppliedMark, last_without_gap};
-pub use error::{JournalError, LoadError, OpenError, SubmitError};
+pub use error::{AppendError, JournalError, LoadError, OpenError};
 pub use failure::JournalHealthCheck;
 pub use identity::{FORMAT, Identity};
 pub use inspect::JournalReport;
@@ -64,7 +64,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use paxos::{Configurations, Envelope, JournalEntry, RecoveredState, Slot, Value, Write, WriteId};
+use paxos::effect::Write;
+use paxos::wire::Envelope;
+use paxos::{Configurations, JournalEntry, RecoveredState, Slot, Value, WriteId};
 use prometheus::Registry;
 
 use engine::{EngineError, StorageEngine, WriteSet};
@@ -133,7 +135,7 @@ impl Default for JournalSettings {
 }
 
 /// Callbacks for the journal's results. They run on the journal thread, so a slow callback delays the next sync.
-pub struct JournalHooks {
+pub struct WriterHooks {
     /// Receives the messages of completed writes, in order. Called before `persisted`.
     pub release: Box<dyn FnMut(Vec<Envelope>) + Send>,
     /// Reports that this write and all earlier ones are durable, and that their messages were passed to `release`.
@@ -178,26 +180,26 @@ impl Journal {
         RocksEngine::create(dir, identity, trimmed)
     }
 
-    /// Opens the journal in `dir` if it is undamaged and belongs to `expected`.
+    /// Opens the journal in `dir` if it is undamaged and belongs to `expected`, and starts the writer thread.
     ///
     /// # Errors
     /// Returns an [`OpenError`]. A damaged journal is not changed.
-    pub fn open(
+    pub fn start(
         dir: &Path,
         expected: &Identity,
         settings: JournalSettings,
-        hooks: JournalHooks,
+        hooks: WriterHooks,
         registry: &Registry,
     ) -> Result<Journal, OpenError> {
-        Journal::open_with_budget(dir, expected, settings, hooks, registry, None)
+        Journal::start_with_budget(dir, expected, settings, hooks, registry, None)
     }
 
-    /// Like [`Journal::open`], but the block cache and the memtables are part of `budget`, if there is one.
-    pub(crate) fn open_with_budget(
+    /// Like [`Journal::start`], but the block cache and the memtables are part of `budget`, if there is one.
+    pub(crate) fn start_with_budget(
         dir: &Path,
         expected: &Identity,
         settings: JournalSettings,
-        hooks: JournalHooks,
+        hooks: WriterHooks,
         registry: &Registry,
         budget: Option<&MemoryBudget>,
     ) -> Result<Journal, OpenError> {
@@ -331,7 +333,7 @@ impl Journal {
         })
     }
 
-    /// Takes the sizes that the last recovery found, for [`paxos::Replica::restore_log_sizes`].
+    /// Takes the sizes that the last recovery found, for [`paxos::effect::Input::LogSizes`].
     #[must_use]
     pub fn take_recovered_sizes(&self) -> Vec<(Slot, u64)> {
         std::mem::take(&mut *self.recovered_sizes()).into_samples()
@@ -434,8 +436,8 @@ impl Journal {
     /// Queues writes, which must be numbered in the order in which they are submitted. Never blocks on the disk.
     ///
     /// # Errors
-    /// Returns a [`SubmitError`], in which case none of the writes is queued.
-    pub fn submit(&self, writes: Vec<Write>) -> Result<(), SubmitError> {
+    /// Returns an [`AppendError`], in which case none of the writes is queued.
+    pub fn append(&self, writes: Vec<Write>) -> Result<(), AppendError> {
         self.queue.push(writes)
     }
 

@@ -4,9 +4,10 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
-use paxos::{Slot, Write};
+use paxos::Slot;
+use paxos::effect::Write;
 
-use super::error::{JournalError, SubmitError};
+use super::error::{AppendError, JournalError};
 
 /// The maximum size of a commit, not counting its last write. The limit exists because the engine copies the bytes
 /// several times.
@@ -62,7 +63,7 @@ impl WriteQueue {
         }
     }
 
-    pub(super) fn push(&self, writes: Vec<Write>) -> Result<(), SubmitError> {
+    pub(super) fn push(&self, writes: Vec<Write>) -> Result<(), AppendError> {
         let bytes: usize = writes.iter().map(Write::size).sum();
         let mut waiting = self.lock();
         if let Some(error) = &waiting.closed {
@@ -70,7 +71,7 @@ impl WriteQueue {
         }
         let full = waiting.writes.len() + writes.len() > self.max_writes || waiting.bytes + bytes > self.max_bytes;
         if full && !waiting.writes.is_empty() {
-            return Err(SubmitError::Full {
+            return Err(AppendError::Full {
                 writes,
                 queued_writes: waiting.writes.len(),
                 queued_bytes: waiting.bytes,

@@ -2,9 +2,10 @@
 
 use std::ops::ControlFlow;
 
-use paxos::{JournalEntry, Record, RecoveredState, Slot, Write, WriteId};
+use paxos::effect::Write;
+use paxos::{JournalEntry, Record, RecoveredState, Slot, WriteId};
 
-use super::{Journal, OpenError, SubmitError, entry};
+use super::{AppendError, Journal, OpenError, entry};
 
 impl Journal {
     /// Returns everything that [`Journal::recover`] does, except the entries. It changes nothing, so a core may run.
@@ -49,16 +50,16 @@ impl Journal {
     /// use the journal meanwhile.
     ///
     /// # Errors
-    /// Returns a [`SubmitError`] if the journal has failed.
-    pub fn write_and_wait(&self, trim: Option<Slot>, records: Vec<Record>) -> Result<(), SubmitError> {
+    /// Returns an [`AppendError`] if the journal has failed.
+    pub fn append_and_wait(&self, trim: Option<Slot>, records: Vec<Record>) -> Result<(), AppendError> {
         if let Some(slot) = trim {
             self.queue.trim_immediately(slot);
         }
         self.wait_until_idle();
         let (id, then) = (WriteId(1), Vec::new());
-        self.submit(vec![Write { id, records, then }])?;
+        self.append(vec![Write { id, records, then }])?;
         self.wait_until_idle();
         // A failed write has closed the queue.
-        self.submit(Vec::new())
+        self.append(Vec::new())
     }
 }

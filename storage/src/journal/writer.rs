@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use paxos::{JournalEntry, Record, Slot, Write, WriteId};
+use paxos::effect::Write;
+use paxos::{JournalEntry, Record, Slot, WriteId};
 
-use super::JournalHooks;
+use super::WriterHooks;
 use super::engine::{EngineError, JournalMetadata, StorageEngine, WriteSet};
 use super::entry_sizes::EntrySizes;
 use super::error::JournalError;
@@ -44,10 +45,10 @@ pub(super) fn spawn(
     queue: Arc<WriteQueue>,
     metadata: JournalMetadata,
     sync_delay: Duration,
-    hooks: JournalHooks,
+    hooks: WriterHooks,
     metrics: JournalMetrics,
 ) -> std::io::Result<(JoinHandle<()>, Arc<FailureReporter>)> {
-    let JournalHooks {
+    let WriterHooks {
         release,
         persisted,
         failed,
@@ -86,7 +87,7 @@ impl Drop for PanicGuard {
 impl JournalWriter {
     fn run(
         mut self,
-        mut release: Box<dyn FnMut(Vec<paxos::Envelope>) + Send>,
+        mut release: Box<dyn FnMut(Vec<paxos::wire::Envelope>) + Send>,
         mut persisted: Box<dyn FnMut(WriteId) + Send>,
         alarm: Arc<FailureReporter>,
     ) {
@@ -154,7 +155,7 @@ impl JournalWriter {
         writes: Vec<Write>,
         trim: Slot,
         at_once: bool,
-    ) -> (WriteSet, Vec<paxos::Envelope>, Option<WriteId>) {
+    ) -> (WriteSet, Vec<paxos::wire::Envelope>, Option<WriteId>) {
         if !writes.is_empty() {
             self.metrics.batch_writes.observe(writes.len() as f64);
         }
@@ -274,7 +275,8 @@ mod tests {
     use std::sync::Mutex;
     use std::sync::mpsc::sync_channel;
 
-    use paxos::{Ballot, ClusterId, Envelope, MemberId, Message, Value, message};
+    use paxos::wire::{Envelope, Message};
+    use paxos::{Ballot, ClusterId, MemberId, Value, message};
     use prometheus::Registry;
     use quorum::{Epoch, Incarnation, NodeId};
 
@@ -367,7 +369,7 @@ mod tests {
         let (said, heard) = sync_channel(100);
         let failed = said.clone();
         let (sent, released) = sync_channel(100);
-        let hooks = JournalHooks {
+        let hooks = WriterHooks {
             release: Box::new(move |envelopes| sent.send(envelopes.len()).expect("the receiver is alive")),
             persisted: Box::new(move |id| said.send(Ok(id)).expect("the receiver is alive")),
             failed: Box::new(move |error| failed.send(Err(error)).expect("the receiver is alive")),
@@ -392,7 +394,7 @@ mod tests {
         assert_eq!(heard.recv(), Ok(Err(error.clone())));
         // There is space again, but the failure is final (A5): nothing more is written, sent or reported.
         *engine.commits_left.lock().expect("no other thread") = 10;
-        assert_eq!(queue.push(vec![vote(4)]), Err(super::super::SubmitError::Failed(error)));
+        assert_eq!(queue.push(vec![vote(4)]), Err(super::super::AppendError::Failed(error)));
         thread.join().expect("the thread exits");
         assert!(heard.recv().is_err(), "nothing is reported afterwards");
         assert_eq!(
@@ -456,7 +458,7 @@ mod tests {
         let queue = Arc::new(WriteQueue::new(100, 1 << 20));
         let (said, heard) = sync_channel(100);
         let failed = said.clone();
-        let hooks = JournalHooks {
+        let hooks = WriterHooks {
             release: Box::new(|_| panic!("A3: the write is not durable")),
             persisted: Box::new(move |id| said.send(Ok(id)).expect("the receiver is alive")),
             failed: Box::new(move |error| failed.send(Err(error)).expect("the receiver is alive")),
@@ -478,7 +480,7 @@ mod tests {
         engine.failed.wait();
         let error = JournalError::Write("test disk: a file could not be written".to_owned());
         assert_eq!(heard.recv(), Ok(Err(error.clone())), "while the write is blocked");
-        assert_eq!(queue.push(vec![vote(2)]), Err(super::super::SubmitError::Failed(error)));
+        assert_eq!(queue.push(vec![vote(2)]), Err(super::super::AppendError::Failed(error)));
         // The blocked write returns later, and must report nothing.
         engine.stuck.wait();
         thread.join().expect("the thread exits");
@@ -497,7 +499,7 @@ mod tests {
         queue.push((51..=80).map(vote).collect()).expect("the queue has space");
         queue.close();
         let (said, heard) = sync_channel(100);
-        let hooks = JournalHooks {
+        let hooks = WriterHooks {
             release: Box::new(|_| {}),
             persisted: Box::new(move |id| said.send(id).expect("the receiver is alive")),
             failed: Box::new(|error| panic!("{error}")),

@@ -10,20 +10,19 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::apply::StateMachine;
+use super::format::StateFormat;
 use super::mutant::{StorageMutant, mutated};
+use super::parts::StatePart;
+use super::progress::SharedState;
 use super::reader::Reader;
 use super::reply::Reply;
 use super::{keys, tagged};
 use crate::tables::{TableBatch, Tables, TablesError};
-
-/// The command format, and a tag that no other command has.
-const COMMAND_PREFIX: [u8; 2] = [7, 0x7d];
 
 /// What the holder of an admin token may do.
 ///
@@ -179,36 +178,16 @@ pub enum AccessCommand {
     },
 }
 
-impl AccessCommand {
-    /// Returns the command as the payload of a log entry.
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        tagged::encode(&COMMAND_PREFIX, self).into()
-    }
-
-    /// Decodes the output of [`AccessCommand::encode`]. Returns `None` for any other payload.
-    #[must_use]
-    pub fn decode(payload: &[u8]) -> Option<AccessCommand> {
-        tagged::decode(&COMMAND_PREFIX, payload)
-    }
-
-    /// Returns whether the command with this reply took effect.
-    #[must_use]
-    pub fn took_effect(reply: &Reply) -> bool {
-        matches!(reply, Reply::Leave { changed: true })
-    }
-}
-
 /// The records, and whether they have changes that are not in the tables yet.
 pub(super) struct AccessState {
     pub(super) records: Arc<AccessRecords>,
     /// Whether the state has the row, which older builds do not understand.
-    pub(super) was_ever_used: bool,
+    was_ever_used: bool,
     dirty: bool,
 }
 
-impl AccessState {
-    pub(super) fn load(tables: &impl Tables) -> Result<AccessState, TablesError> {
+impl StatePart for AccessState {
+    fn load(tables: &impl Tables) -> Result<AccessState, TablesError> {
         Ok(AccessState {
             records: Arc::new(tagged::load_row(tables, keys::ACCESS)?),
             was_ever_used: tables.get(keys::ACCESS)?.is_some(),
@@ -216,11 +195,18 @@ impl AccessState {
         })
     }
 
-    /// Adds changes that are not in the tables yet to a batch.
-    pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
+    fn drain_into(&mut self, batch: &mut impl TableBatch) {
         if std::mem::take(&mut self.dirty) {
             batch.put(keys::ACCESS, &tagged::encode_row(&*self.records));
         }
+    }
+
+    fn min_format(&self) -> StateFormat {
+        StateFormat::Rollbacks.required_if(self.was_ever_used)
+    }
+
+    fn publish(&self, shared: &SharedState<impl Tables>) {
+        shared.publish_access(&self.records);
     }
 }
 
@@ -244,10 +230,8 @@ impl<T: Tables> StateMachine<T> {
     pub(super) fn change_access(&mut self, command: AccessCommand) -> Reply {
         self.digest.bytes(&command.encode());
         (self.access.was_ever_used, self.access.dirty) = (true, true);
-        self.leases.was_ever_used = true;
         let changed = Arc::make_mut(&mut self.access.records).apply(command);
-        // `Reply` is exhaustive, so this shares the variant of maintenance permits.
-        Reply::Leave { changed }
+        Reply::Access { changed }
     }
 }
 

@@ -11,7 +11,10 @@ use serde::{Deserialize, Serialize};
 use super::apply::StateMachine;
 use super::command::{Command, Op, Txn};
 use super::error::KvError;
+use super::format::StateFormat;
 use super::keys;
+use super::parts::StatePart;
+use super::progress::SharedState;
 use super::reader::Reader;
 use super::reply::Reply;
 use crate::tables::{TableBatch, Tables, TablesError};
@@ -110,12 +113,13 @@ const FORMAT: u8 = 1;
 #[derive(Default)]
 pub(super) struct AlarmState {
     pub(super) alarms: Arc<Alarms>,
+    /// Whether an alarm was raised since the state was opened.
+    has_raised: bool,
     dirty: bool,
 }
 
-impl AlarmState {
-    /// Loads the alarms from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<AlarmState, TablesError> {
+impl StatePart for AlarmState {
+    fn load(tables: &impl Tables) -> Result<AlarmState, TablesError> {
         let Some(row) = tables.get(keys::ALARMS)? else {
             return Ok(AlarmState::default());
         };
@@ -124,12 +128,11 @@ impl AlarmState {
         })?;
         Ok(AlarmState {
             alarms: Arc::new(alarms),
-            dirty: false,
+            ..AlarmState::default()
         })
     }
 
-    /// Adds changes that are not in the tables yet to a batch.
-    pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
+    fn drain_into(&mut self, batch: &mut impl TableBatch) {
         if !std::mem::take(&mut self.dirty) {
             return;
         }
@@ -139,6 +142,14 @@ impl AlarmState {
             let row = postcard::to_extend(&*self.alarms, vec![FORMAT]);
             batch.put(keys::ALARMS, &row.expect("writing to a vector does not fail"));
         }
+    }
+
+    fn min_format(&self) -> StateFormat {
+        StateFormat::Leases.required_if(self.has_raised || !self.alarms.0.is_empty())
+    }
+
+    fn publish(&self, shared: &SharedState<impl Tables>) {
+        shared.publish_alarms(&self.alarms);
     }
 }
 
@@ -163,7 +174,7 @@ impl<T: Tables> StateMachine<T> {
             alarms.remove(&(alarm, member))
         };
         self.alarm_state.dirty |= changed;
-        self.leases.was_ever_used |= raise;
+        self.alarm_state.has_raised |= raise;
         self.digest.number(u64::from(changed));
         Reply::Alarm { changed }
     }

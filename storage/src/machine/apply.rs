@@ -8,36 +8,37 @@ use paxos::{CommandId, Configurations, Entry, Slot, Value};
 use quorum::{Configuration, NodeId};
 use thiserror::Error;
 
-use super::access::{AccessCommand, AccessState};
+use super::access::AccessState;
 use super::alarms::AlarmState;
 use super::auth::AuthStore;
 use super::change_index::PreviousVersion;
 use super::command::Command;
-use super::comparison::{ApplyObserver, HASH_COMMAND};
+use super::comparison::ApplyObserver;
 use super::configurations::ConfigurationState;
 use super::copying::ImportState;
 use super::deferred_reads::ReadRecorder;
 use super::deletion::BulkDeletions;
 use super::digest::Digest;
-use super::encoding::CommandDecodeError;
 use super::error::KvError;
+use super::format::StateFormat;
 use super::garbage_collector::GarbageCollector;
-use super::goal::{GoalCommand, GoalState};
+use super::goal::GoalState;
 use super::key_count_index::KeyChange;
 use super::keys;
-use super::keyspaces::{DeletionCommand, KeyspaceState, PlacementCommand, TombstoneState};
+use super::keyspaces::{KeyspaceState, TombstoneState};
 use super::leases::LeaseState;
+use super::log_command::{CommandDecodeError, LogCommand};
 use super::maintenance::PermitState;
 use super::metadata_cache::{KeyMetadata, KeyMetadataCache};
 use super::mutant::{StorageMutant, mutated};
+use super::parts::StatePart;
 use super::pending::{LargeValue, PendingVersions};
-use super::policy::{PolicyCommand, PolicyState};
-use super::progress::{ApplyProgress, PROGRESS_ROW_LEN, SharedState, has_no_versions};
+use super::policy::PolicyState;
+use super::progress::{ApplyProgress, SharedState, has_no_versions};
 use super::reader::{Flusher, Reader};
 use super::record::VersionRecord;
-use super::recovery::RecoveryCommand;
 use super::reply::{CommandResult, Reply, Revision};
-use super::rollback::{RollbackCommand, RollbackState};
+use super::rollback::RollbackState;
 use super::sessions::{DedupResult, Sessions};
 use super::view::{KeyValueRef, ReadView, ValueRequirement};
 use super::write::CommandExecutor;
@@ -69,10 +70,12 @@ pub struct StateMachine<T: Tables> {
     pub(super) tombstones: TombstoneState,
     pub(super) access: AccessState,
     pub(super) policy: PolicyState,
+    /// The oldest format to which the state that was opened may return.
+    pub(super) format_floor: StateFormat,
     pub(super) recorder: ReadRecorder,
     /// No invariant of the state depends on the observer, so the state machine stays unwind safe.
     pub(super) observer: Option<AssertUnwindSafe<Arc<dyn ApplyObserver>>>,
-    /// Whether the slot that is being applied has a [`HASH_COMMAND`].
+    /// Whether the slot that is being applied has a [`LogCommand::Hash`].
     is_hash_due: bool,
     /// The batch of the slot that is being applied.
     batch: Bytes,
@@ -112,37 +115,22 @@ impl<T: Tables> StateMachine<T> {
     pub fn open(tables: T, head_cache_bytes: usize) -> Result<StateMachine<T>, TablesError> {
         let empty = has_no_versions(&tables)?;
         let (shared, progress) = SharedState::open(tables, empty)?;
-        let users = AuthStore::load(&shared.tables)?;
-        shared.publish_auth(users.auth());
-        let alarm_state = AlarmState::load(&shared.tables)?;
-        shared.publish_alarms(&alarm_state.alarms);
-        let keyspace_state = KeyspaceState::load(&shared.tables)?;
-        shared.publish_keyspaces(&keyspace_state.keyspaces);
-        shared.publish_placement(keyspace_state.adopted.as_ref());
-        let copying = ImportState::load(&shared.tables)?;
-        shared.publish_copy_progress(copying.progress.as_ref());
-        let permit_state = PermitState::load(&shared.tables)?;
-        shared.publish_permits(&permit_state.permits);
-        let goal_state = GoalState::load(&shared.tables)?;
-        shared.publish_goal(goal_state.record.as_ref());
-        let access = AccessState::load(&shared.tables)?;
-        shared.publish_access(&access.records);
-        let policy = PolicyState::load(&shared.tables)?;
-        shared.publish_policy(policy.current);
-        Ok(StateMachine {
-            access,
-            policy,
-            rollback: RollbackState::load(&shared.tables)?,
-            tombstones: TombstoneState::load(&shared.tables)?,
-            goal_state,
-            permit_state,
-            copying,
-            configs: ConfigurationState::load(&shared.tables)?,
-            sessions: Sessions::load(&shared.tables)?,
-            users,
-            alarm_state,
-            keyspace_state,
-            leases: LeaseState::load(&shared.tables)?,
+        let tables = &shared.tables;
+        let machine = StateMachine {
+            configs: ConfigurationState::load(tables)?,
+            sessions: Sessions::load(tables)?,
+            leases: LeaseState::load(tables)?,
+            users: AuthStore::load(tables)?,
+            alarm_state: AlarmState::load(tables)?,
+            keyspace_state: KeyspaceState::load(tables)?,
+            copying: ImportState::load(tables)?,
+            permit_state: PermitState::load(tables)?,
+            goal_state: GoalState::load(tables)?,
+            rollback: RollbackState::load(tables)?,
+            tombstones: TombstoneState::load(tables)?,
+            access: AccessState::load(tables)?,
+            policy: PolicyState::load(tables)?,
+            format_floor: StateFormat::floor_after(&tables.get(keys::META)?.unwrap_or_default()),
             shared,
             heads: KeyMetadataCache::new(head_cache_bytes, empty),
             pending: PendingVersions::default(),
@@ -158,7 +146,9 @@ impl<T: Tables> StateMachine<T> {
             batch: Bytes::new(),
             final_revision: i64::MAX,
             error: None,
-        })
+        };
+        machine.publish(progress, 0);
+        Ok(machine)
     }
 
     /// Counts the caches of this state machine against `budget`.
@@ -252,7 +242,7 @@ impl<T: Tables> StateMachine<T> {
     ///
     /// # Panics
     /// Panics if a slot is missing or repeated.
-    pub fn apply<'e>(
+    pub fn apply_entries<'e>(
         &mut self,
         entries: impl IntoIterator<Item = &'e Entry>,
         wanted: impl Fn(CommandId) -> bool,
@@ -261,14 +251,14 @@ impl<T: Tables> StateMachine<T> {
         if let Some(error) = &self.error {
             return Err(error.clone());
         }
-        let done = self.apply_entries(entries, &wanted, &mut answer);
+        let done = self.apply_in_batches(entries, &wanted, &mut answer);
         if let Err(error) = &done {
             self.error = Some(error.clone());
         }
         done
     }
 
-    fn apply_entries<'e>(
+    fn apply_in_batches<'e>(
         &mut self,
         entries: impl IntoIterator<Item = &'e Entry>,
         wanted: &impl Fn(CommandId) -> bool,
@@ -342,12 +332,12 @@ impl<T: Tables> StateMachine<T> {
                 if wants {
                     self.recorder.begin_command(command.id, self.revision);
                 }
-                let result = match (self.sessions.record(command.id), Command::decode(&command.payload)) {
+                let result = match (self.sessions.record(command.id), LogCommand::decode(&command.payload)) {
                     // X1: no client sees this result, because the client got its response when the command first took
                     // effect.
                     (DedupResult::Closed, _) => Err(KvError::TooLate),
-                    (DedupResult::First, Ok(command)) => CommandExecutor::new(self, finder, wants).execute(command)?,
-                    (DedupResult::First, Err(CommandDecodeError::Malformed)) => self.apply_extension(&command.payload),
+                    (DedupResult::First, Ok(command)) => self.apply_command(command, finder, wants)?,
+                    (DedupResult::First, Err(CommandDecodeError::Malformed)) => Err(KvError::Malformed),
                     (DedupResult::First, Err(reason @ CommandDecodeError::Newer(_))) => {
                         return Err(ApplyError::Newer { slot, reason });
                     }
@@ -379,33 +369,33 @@ impl<T: Tables> StateMachine<T> {
         rejection.or_else(|| self.copying.rejection(command))
     }
 
-    /// Applies a command that is not a variant of [`Command`].
-    fn apply_extension(&mut self, payload: &[u8]) -> Result<Reply, KvError> {
-        if payload == HASH_COMMAND {
-            self.is_hash_due = true;
-            return Ok(Reply::Keyspace(None));
-        }
-        if let Some(command) = PlacementCommand::decode(payload) {
-            return self.change_placement(command);
-        }
-        if let Some(command) = RollbackCommand::decode(payload) {
-            return self.apply_rollback_step(command);
-        }
-        if let Some(command) = DeletionCommand::decode(payload) {
-            return self.apply_deletion(command);
-        }
-        if let Some(command) = PolicyCommand::decode(payload) {
-            return Ok(self.change_policy(command));
-        }
-        if let Some(command) = RecoveryCommand::decode(payload) {
-            self.apply_recovery(command);
-            return Ok(Reply::Keyspace(None));
-        }
-        if let Some(command) = AccessCommand::decode(payload) {
-            return Ok(self.change_access(command));
-        }
-        self.change_goal(GoalCommand::decode(payload).ok_or(KvError::Malformed)?);
-        Ok(Reply::Keyspace(None))
+    /// Applies one command. The outer error is a storage failure, and the inner one a rejection of the command.
+    fn apply_command(
+        &mut self,
+        command: LogCommand,
+        finder: &mut RowFinder<'_>,
+        needs_reply: bool,
+    ) -> Result<Result<Reply, KvError>, TablesError> {
+        Ok(match command {
+            LogCommand::Store(command) => CommandExecutor::new(self, finder, needs_reply).execute(command)?,
+            LogCommand::Placement(command) => self.change_placement(command),
+            LogCommand::Rollback(command) => self.apply_rollback_step(command),
+            LogCommand::Deletion(command) => self.apply_deletion(command),
+            LogCommand::Access(command) => Ok(self.change_access(command)),
+            LogCommand::Policy(command) => Ok(self.change_policy(command)),
+            LogCommand::Goal(command) => {
+                self.change_goal(command);
+                Ok(Reply::Done)
+            }
+            LogCommand::Recovery(command) => {
+                self.apply_recovery(command);
+                Ok(Reply::Done)
+            }
+            LogCommand::Hash => {
+                self.is_hash_due = true;
+                Ok(Reply::Done)
+            }
+        })
     }
 
     /// Writes the pending changes to the tables. C2: the changes and the applied slot are in one batch. D9: changed
@@ -433,20 +423,8 @@ impl<T: Tables> StateMachine<T> {
         }
         let mut changes = self.shared.feed.collect().filter(|_| !opened);
         self.pending.drain_into(&mut batch, changes.as_mut());
-        self.configs.drain_into(&mut batch);
-        self.sessions.drain_into(&mut batch);
-        self.leases.drain_into(&mut batch);
-        self.users.drain_into(&mut batch);
-        self.alarm_state.drain_into(&mut batch);
-        self.keyspace_state.drain_into(&mut batch);
-        self.copying.drain_into(&mut batch);
-        self.permit_state.drain_into(&mut batch);
-        self.goal_state.drain_into(&mut batch);
-        self.rollback.drain_into(&mut batch);
-        self.tombstones.drain_into(&mut batch);
-        self.access.drain_into(&mut batch);
-        self.policy.drain_into(&mut batch);
-        batch.put(keys::META, &self.encode_progress(progress));
+        self.drain_parts_into(&mut batch);
+        batch.put(keys::META, &progress.encode_as(self.min_format()));
         reached(CrashPoint::TableWrite);
         self.shared.tables.write(batch)?;
         reached(CrashPoint::TableWritten);
@@ -455,18 +433,7 @@ impl<T: Tables> StateMachine<T> {
         if is_unindexed {
             self.shared.key_counts.reset(progress.revision.0);
         }
-        self.shared.publish_auth(self.users.auth());
-        self.shared.publish_alarms(&self.alarm_state.alarms);
-        self.shared.publish_keyspaces(&self.keyspace_state.keyspaces);
-        self.shared.publish_placement(self.keyspace_state.adopted.as_ref());
-        self.shared.publish_permits(&self.permit_state.permits);
-        self.shared.publish_goal(self.goal_state.record.as_ref());
-        self.shared.publish_access(&self.access.records);
-        self.shared.publish_policy(self.policy.current);
-        self.shared.publish(progress, bytes);
-        // Publish the import's progress after the revision, so that a client that is admitted to the newly opened store
-        // never sees it empty.
-        self.shared.publish_copy_progress(self.copying.progress.as_ref());
+        self.publish(progress, bytes);
         self.shared
             .feed
             .push(before.0, progress.revision.0, changes, has_spilled);
@@ -476,28 +443,6 @@ impl<T: Tables> StateMachine<T> {
     /// Returns whether the current batch belongs to an import or a rollback, and so gets no change index.
     pub(super) fn is_unindexed(&self) -> bool {
         self.copying.opening || self.rollback.has_switched || self.copying.is_closed()
-    }
-
-    /// Encodes the progress row in the oldest format that supports everything in this state.
-    fn encode_progress(&self, progress: ApplyProgress) -> [u8; PROGRESS_ROW_LEN] {
-        if self.policy.current.is_set() || self.was_recovered() {
-            progress.encode_with_policy()
-        } else if self.rollback.was_ever_used() || self.tombstones.was_ever_used() || self.access.was_ever_used {
-            progress.encode_with_rollback()
-        } else if self.goal_state.was_ever_used || self.keyspace_state.has_placements {
-            progress.encode_with_goal()
-        } else if self.copying.progress.is_some()
-            || self.keyspace_state.has_extended_settings()
-            || self.permit_state.was_ever_used()
-        {
-            progress.encode_with_copy()
-        } else if self.keyspace_state.was_ever_used() {
-            progress.encode_with_keyspaces()
-        } else if self.leases.was_ever_used || self.users.was_ever_used() {
-            progress.encode_with_leases()
-        } else {
-            progress.encode()
-        }
     }
 
     /// Compacts the store at `revision`. Each node's garbage collector removes the old versions later.

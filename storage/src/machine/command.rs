@@ -12,7 +12,8 @@ use super::maintenance::PermitChange;
 
 /// A request that changes the state, and so goes through the log.
 ///
-/// The order of the variants is part of the encoding: add new ones at the end, with a new [`FORMAT`](super::FORMAT).
+/// The index of a variant is its tag in the log. A new kind of command is a variant of
+/// [`LogCommand`](super::LogCommand) instead.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Command {
     /// Sets one key.
@@ -21,9 +22,9 @@ pub enum Command {
     DeleteRange(DeleteRange),
     /// Compares, then executes one of two lists of operations atomically.
     Txn(Txn),
-    /// Compacts the store at a revision. Since format 2.
+    /// Compacts the store at a revision.
     Compact(Compact),
-    /// Grants a lease. This variant and those up to `Alarm` exist since format 3.
+    /// Grants a lease.
     LeaseGrant(LeaseGrant),
     /// Revokes a lease, and deletes its attached keys.
     LeaseRevoke(LeaseRevoke),
@@ -37,11 +38,11 @@ pub enum Command {
     Guarded(GuardedCommand),
     /// Raises or disarms an alarm.
     Alarm(AlarmChange),
-    /// Changes the list of keyspaces. Since format 4.
+    /// Changes the list of keyspaces.
     Keyspace(KeyspaceChange),
-    /// A step of importing another store into this one. Since format 5.
+    /// A step of importing another store into this one.
     Copy(CopyChange),
-    /// Changes the list of maintenance permits. Since format 5.
+    /// Changes the list of maintenance permits.
     Leave(PermitChange),
 }
 

@@ -6,7 +6,9 @@
 use paxos::{ConfigChange, Configurations, Slot};
 use quorum::{Configuration, Epoch};
 
+use super::format::StateFormat;
 use super::keys;
+use super::parts::StatePart;
 use crate::tables::{ScanStep, TableBatch, Tables, TablesError, TablesSnapshot};
 
 /// The configurations, and whether they have changes that are not in the tables yet.
@@ -19,9 +21,8 @@ pub(super) struct ConfigurationState {
     dirty: bool,
 }
 
-impl ConfigurationState {
-    /// Loads the configurations from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<ConfigurationState, TablesError> {
+impl StatePart for ConfigurationState {
+    fn load(tables: &impl Tables) -> Result<ConfigurationState, TablesError> {
         let bytes = tables.get(keys::CONFIGURATIONS)?;
         Ok(ConfigurationState {
             configurations: bytes.map(|bytes| decode(&bytes)).transpose()?,
@@ -29,6 +30,19 @@ impl ConfigurationState {
         })
     }
 
+    fn drain_into(&mut self, batch: &mut impl TableBatch) {
+        if let (true, Some(configurations)) = (self.dirty, &self.configurations) {
+            batch.put(keys::CONFIGURATIONS, &configurations.encode());
+            self.dirty = false;
+        }
+    }
+
+    fn min_format(&self) -> StateFormat {
+        StateFormat::Basic
+    }
+}
+
+impl ConfigurationState {
     pub(super) fn configurations(&self) -> Option<&Configurations> {
         self.configurations.as_ref()
     }
@@ -52,14 +66,6 @@ impl ConfigurationState {
         self.configurations = Some(configurations);
         self.dirty = true;
         Some(change.configuration.epoch())
-    }
-
-    /// Adds changes that are not in the tables yet to a batch.
-    pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
-        if let (true, Some(configurations)) = (self.dirty, &self.configurations) {
-            batch.put(keys::CONFIGURATIONS, &configurations.encode());
-            self.dirty = false;
-        }
     }
 }
 

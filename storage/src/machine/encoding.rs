@@ -1,4 +1,4 @@
-//! The encoding of commands in the log.
+//! Decoding of a [`Command`] with bounded nesting, and without copies of its values.
 
 use std::cell::{Cell, RefCell};
 
@@ -6,103 +6,29 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer};
 
 use super::command::{Command, Put, Txn};
-use super::keyspaces::KeyspaceChange;
-
-/// The newest command format that this build writes and reads. The first byte of every payload is the oldest format
-/// that supports its command, so that an older build stops only at a command that it does not know. Format 6 has only
-/// the [`GoalCommand`](super::GoalCommand) and the [`PlacementCommand`](super::PlacementCommand), and format 7 only
-/// the [`RollbackCommand`](super::RollbackCommand), the [`DeletionCommand`](super::DeletionCommand) and the
-/// [`AccessCommand`](super::AccessCommand). Format 8 has only the [`PolicyCommand`](super::PolicyCommand) and
-/// the [`RecoveryCommand`](super::RecoveryCommand), to which format 9 adds a variant.
-pub const FORMAT: u8 = 9;
-
-/// The format of the commands that all builds understand: puts, deletions and transactions.
-const FORMAT_1: u8 = 1;
-
-// The second byte of a payload: the index of the command's variant.
-const PUT_TAG: u8 = 0;
-const DELETE_TAG: u8 = 1;
-const TXN_TAG: u8 = 2;
-const COMPACT_TAG: u8 = 3;
-const GUARDED_TAG: u8 = 9;
+use super::log_command::{FIRST_FORMAT, Tag};
+use super::tagged;
 
 /// The maximum nesting depth of transactions in a decoded command. The validation before a command is proposed is
 /// stricter, because each level of nesting counts against the limit on operations.
 pub const MAX_DEPTH: usize = 256;
 
 impl Command {
-    /// Returns the command as the payload of a log entry.
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        let mut payload = Vec::with_capacity(self.size() + 16);
-        payload.push(self.format());
-        postcard::to_extend(self, payload)
-            .expect("writing to a vector does not fail")
-            .into()
+    /// Decodes a payload, or returns `None` if it is not exactly one command with the right format. The values of puts
+    /// share the memory of `payload`.
+    pub(super) fn decode_shared(payload: &Bytes) -> Option<Command> {
+        if let Some(put) = Put::decode_fast(payload) {
+            return Some(Command::Put(put));
+        }
+        PAYLOAD.set(payload.clone());
+        let command = Command::decode_any(payload);
+        PAYLOAD.take();
+        command
     }
 
-    /// Decodes the output of [`Command::encode`]. The values of puts share the memory of `payload`.
-    ///
-    /// # Errors
-    /// Returns [`CommandDecodeError::Newer`] if a newer build wrote it, [`CommandDecodeError::Malformed`] if it is invalid.
-    pub fn decode(payload: &Bytes) -> Result<Command, CommandDecodeError> {
-        match Put::decode_fast(payload) {
-            Some(put) => Ok(Command::Put(put)),
-            None => {
-                PAYLOAD.set(payload.clone());
-                let command = Command::decode_any(payload);
-                PAYLOAD.take();
-                command
-            }
-        }
-    }
-
-    /// Returns whether the command in `payload` counts against a keyspace's write rate limit: a put, a deletion, a
-    /// compaction, or a transaction other than the canary's empty one. This reads only the first bytes, so it is cheap
-    /// enough to call for every command on every node.
-    #[must_use]
-    pub fn is_limited_write(payload: &[u8]) -> bool {
-        let is_write = |payload: &[u8]| match payload {
-            [_, TXN_TAG, 0, 0, 0] => false,
-            [_, PUT_TAG | DELETE_TAG | TXN_TAG | COMPACT_TAG, ..] => true,
-            _ => false,
-        };
-        match payload {
-            [_, GUARDED_TAG, rest @ ..] => {
-                postcard::from_bytes::<(u64, &[u8])>(rest).is_ok_and(|(_, inner)| is_write(inner))
-            }
-            _ => is_write(payload),
-        }
-    }
-
-    fn decode_any(payload: &[u8]) -> Result<Command, CommandDecodeError> {
-        match payload {
-            [format @ FORMAT_1..=FORMAT, rest @ ..] => match postcard::take_from_bytes::<Command>(rest) {
-                Ok((command, [])) if command.format() == *format => Ok(command),
-                _ => Err(CommandDecodeError::Malformed),
-            },
-            [0, ..] | [] => Err(CommandDecodeError::Malformed),
-            [newer, ..] => Err(CommandDecodeError::Newer(*newer)),
-        }
-    }
-
-    /// Returns the oldest format that has this command.
-    fn format(&self) -> u8 {
-        match self {
-            Command::Put(_) | Command::DeleteRange(_) | Command::Txn(_) => FORMAT_1,
-            Command::Compact(_) => 2,
-            Command::LeaseGrant(_)
-            | Command::LeaseRevoke(_)
-            | Command::LeaseExpire(_)
-            | Command::LeaseTerm(_)
-            | Command::Auth(_)
-            | Command::Alarm(_) => 3,
-            Command::Leave(_) => 5,
-            // Use at least the inner command's format, so that a build that cannot decode the inner command stops.
-            Command::Guarded(guarded) => guarded.payload.first().map_or(3, |format| (*format).max(3)),
-            Command::Keyspace(KeyspaceChange::Reads(_) | KeyspaceChange::Limit(_)) | Command::Copy(_) => 5,
-            Command::Keyspace(_) => 4,
-        }
+    fn decode_any(payload: &[u8]) -> Option<Command> {
+        let (format, rest) = payload.split_first()?;
+        tagged::decode(&[], rest).filter(|command: &Command| command.format() == *format)
     }
 }
 
@@ -128,7 +54,7 @@ impl Put {
             }
             None
         };
-        if payload.get(..2)? != [FORMAT_1, 0] {
+        if payload.get(..2)? != [FIRST_FORMAT, Tag::Put as u8] {
             return None;
         }
         let (key, value) = (bytes()?, bytes()?);
@@ -145,18 +71,6 @@ impl Put {
             ignore_lease: ignore_lease == 1,
         })
     }
-}
-
-/// A payload cannot be decoded as a command of this build.
-#[derive(Copy, Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum CommandDecodeError {
-    /// A newer build wrote the payload. The node must stop, because skipping the command would make its state diverge
-    /// from its peers'.
-    #[error("the command is in format {0}, and this build reads formats up to {FORMAT}: a newer build proposed it")]
-    Newer(u8),
-    /// The payload is invalid. Every node gets the same result.
-    #[error("the bytes are not a command")]
-    Malformed,
 }
 
 thread_local! {
@@ -199,12 +113,12 @@ mod tests {
 
     use super::*;
     use crate::machine::{
-        Compact, Compare, CompareResult, CompareTarget, DeleteRange, GuardedCommand, LeaseExpire, LeaseGrant,
-        LeaseRevoke, LeaseTerm, Op, Range,
+        CommandDecodeError, Compact, Compare, CompareResult, CompareTarget, DeleteRange, FORMAT, GuardedCommand,
+        KeyspaceChange, LeaseExpire, LeaseGrant, LeaseRevoke, LeaseTerm, LogCommand, Op, Range,
     };
 
-    fn decode(payload: &[u8]) -> Result<Command, CommandDecodeError> {
-        Command::decode(&Bytes::copy_from_slice(payload))
+    fn decode(payload: &[u8]) -> Result<LogCommand, CommandDecodeError> {
+        LogCommand::decode(&Bytes::copy_from_slice(payload))
     }
 
     proptest! {
@@ -225,7 +139,7 @@ mod tests {
                 let at = at.index(payload.len());
                 payload[at] = byte;
             }
-            prop_assert_eq!(decode(&payload), Command::decode_any(&payload));
+            prop_assert_eq!(Command::decode_shared(&payload.clone().into()), Command::decode_any(&payload));
         }
     }
 
@@ -279,7 +193,7 @@ mod tests {
             expire,
             Command::LeaseGrant(LeaseGrant { id: -1, ttl: 5 }),
         ] {
-            assert_eq!(Command::decode(&command.encode()), Ok(command));
+            assert_eq!(LogCommand::decode(&command.encode()), Ok(LogCommand::Store(command)));
         }
     }
 
@@ -287,7 +201,7 @@ mod tests {
     fn malformed_commands_are_distinguished_from_newer_formats() {
         assert_eq!(decode(b""), Err(CommandDecodeError::Malformed));
         assert_eq!(decode(&[0, 0, 0]), Err(CommandDecodeError::Malformed));
-        assert_eq!(decode(&[FORMAT_1, 99]), Err(CommandDecodeError::Malformed));
+        assert_eq!(decode(&[FIRST_FORMAT, 99]), Err(CommandDecodeError::Malformed));
         assert_eq!(decode(&[FORMAT + 1, 0]), Err(CommandDecodeError::Newer(FORMAT + 1)));
         // A build of format 1 stops at a compaction, so a compaction must not be written as format 1.
         let mut compact = Command::Compact(Compact { revision: 5 }).encode().to_vec();
@@ -300,7 +214,7 @@ mod tests {
         let guarded = |payload| Command::Guarded(GuardedCommand { auth: 1, payload }).encode();
         assert_eq!(guarded(Command::Put(Put::default()).encode())[0], 3);
         let newer = guarded(vec![FORMAT + 1, 0].into());
-        assert_eq!(Command::decode(&newer), Err(CommandDecodeError::Newer(FORMAT + 1)));
+        assert_eq!(LogCommand::decode(&newer), Err(CommandDecodeError::Newer(FORMAT + 1)));
         let mut long = Command::Put(Put::default()).encode().to_vec();
         long.push(0);
         assert_eq!(decode(&long), Err(CommandDecodeError::Malformed), "bytes are left over");
@@ -309,15 +223,15 @@ mod tests {
     #[test]
     fn deep_nesting_is_rejected_before_the_stack_overflows() {
         assert_eq!(
-            Command::decode(&nest(MAX_DEPTH + 1).encode()),
+            LogCommand::decode(&nest(MAX_DEPTH + 1).encode()),
             Err(CommandDecodeError::Malformed)
         );
         assert!(
-            Command::decode(&nest(MAX_DEPTH).encode()).is_ok(),
+            LogCommand::decode(&nest(MAX_DEPTH).encode()).is_ok(),
             "a refusal leaves no trace"
         );
         // Two megabytes of nesting, written by hand: building it as a value would itself exhaust the stack.
-        let mut hostile = vec![FORMAT_1, 2];
+        let mut hostile = vec![FIRST_FORMAT, 2];
         for _ in 0..500_000 {
             hostile.extend([0, 1, 3]);
         }

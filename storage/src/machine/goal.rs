@@ -7,19 +7,17 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use quorum::goal::Survive;
 use quorum::{Configuration, Epoch, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::apply::StateMachine;
+use super::format::StateFormat;
 use super::keys;
+use super::parts::StatePart;
+use super::progress::SharedState;
 use super::reader::Reader;
 use crate::tables::{TableBatch, Tables, TablesError};
-
-/// The first bytes of a [`GoalCommand`]: the command format, and a tag that no variant of
-/// [`Command`](super::Command) has.
-const COMMAND_PREFIX: [u8; 2] = [6, 0x7f];
 
 /// The format version, which is the first byte of the row.
 const ROW_FORMAT: u8 = 1;
@@ -103,36 +101,17 @@ pub enum GoalCommand {
     Report(GoalReport),
 }
 
-impl GoalCommand {
-    /// Returns the command as the payload of a log entry.
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        let payload = postcard::to_extend(self, COMMAND_PREFIX.to_vec());
-        payload.expect("writing to a vector does not fail").into()
-    }
-
-    /// Decodes the output of [`GoalCommand::encode`]. Returns `None` for any other payload.
-    #[must_use]
-    pub fn decode(payload: &[u8]) -> Option<GoalCommand> {
-        match postcard::take_from_bytes(payload.strip_prefix(&COMMAND_PREFIX)?) {
-            Ok((command, [])) => Some(command),
-            _ => None,
-        }
-    }
-}
-
 /// The goal, and whether it has changes that are not in the tables yet.
 #[derive(Default)]
 pub(super) struct GoalState {
     pub(super) record: Option<Arc<GoalRecord>>,
     /// Whether a goal was ever set. The state then has a row that older builds do not understand.
-    pub(super) was_ever_used: bool,
+    was_ever_used: bool,
     dirty: bool,
 }
 
-impl GoalState {
-    /// Loads the goal from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<GoalState, TablesError> {
+impl StatePart for GoalState {
+    fn load(tables: &impl Tables) -> Result<GoalState, TablesError> {
         let Some(row) = tables.get(keys::GOAL)? else {
             return Ok(GoalState::default());
         };
@@ -146,11 +125,18 @@ impl GoalState {
         })
     }
 
-    /// Adds changes that are not in the tables yet to a batch.
-    pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
+    fn drain_into(&mut self, batch: &mut impl TableBatch) {
         if std::mem::take(&mut self.dirty) {
             batch.put(keys::GOAL, &encode(self.record.as_deref()));
         }
+    }
+
+    fn min_format(&self) -> StateFormat {
+        StateFormat::Goals.required_if(self.was_ever_used)
+    }
+
+    fn publish(&self, shared: &SharedState<impl Tables>) {
+        shared.publish_goal(self.record.as_ref());
     }
 }
 
@@ -213,7 +199,6 @@ impl<T: Tables> StateMachine<T> {
                 was_ever_used: true,
                 dirty: true,
             };
-            self.leases.was_ever_used = true;
         }
     }
 }
@@ -233,7 +218,7 @@ mod tests {
 
     use super::super::keyspaces::testing::{configuration, member};
     use super::super::testing::{apply, apply_payload, reopened};
-    use super::super::{Command, CommandDecodeError, KeyspaceChange};
+    use super::super::{Command, CommandDecodeError, KeyspaceChange, LogCommand};
     use super::*;
     use crate::tables::MemoryTables;
 
@@ -259,9 +244,11 @@ mod tests {
     fn the_encoding_is_fixed_and_no_other_command() {
         let payload = SET.encode();
         assert_eq!(payload[..], [6, 0x7f, 0, 0, 1]);
-        assert_eq!(GoalCommand::decode(&payload), Some(SET));
-        assert_eq!(GoalCommand::decode(&[6, 0x7f, 0, 0, 1, 0]), None);
-        assert_eq!(Command::decode(&payload), Err(CommandDecodeError::Malformed));
+        assert_eq!(LogCommand::decode(&payload), Ok(LogCommand::Goal(SET)));
+        assert_eq!(
+            LogCommand::decode(&vec![6, 0x7f, 0, 0, 1, 0].into()),
+            Err(CommandDecodeError::Malformed)
+        );
         assert!(!Command::is_limited_write(&payload));
     }
 
@@ -325,7 +312,7 @@ mod tests {
                 slot: machine.progress().applied.next(),
                 value: Value::Reconfigure(Box::new(ConfigChange { id, configuration })),
             };
-            machine.apply(&[entry], |_| false, |_, _| ()).expect("memory");
+            machine.apply_entries(&[entry], |_| false, |_, _| ()).expect("memory");
             assert_eq!(machine.reader().goal().is_some(), keeps_goal);
         }
     }

@@ -16,8 +16,9 @@ use quorum::NodeId;
 use super::apply::StateMachine;
 use super::command::{LeaseExpire, LeaseGrant, LeaseTerm};
 use super::error::KvError;
+use super::format::StateFormat;
 use super::keys;
-use super::progress;
+use super::parts::StatePart;
 use super::reader::Reader;
 use super::reply::Reply;
 use super::spilled::SpilledDeletions;
@@ -51,9 +52,8 @@ pub(super) struct LeaseState {
     all: BTreeMap<i64, Lease>,
     /// The ballot of the leader that currently decides when leases expire.
     term: Ballot,
-    /// Whether there ever was a lease, alarm or keyspace. If so, the state is always written in a format that supports
-    /// leases.
-    pub(super) was_ever_used: bool,
+    /// Whether a lease was granted or imported since the state was opened.
+    has_granted: bool,
     dirty: BTreeSet<i64>,
     term_dirty: bool,
     /// The keys that were attached (`true`) or detached (`false`) since the last batch.
@@ -61,13 +61,9 @@ pub(super) struct LeaseState {
     events: Vec<LeaseEvent>,
 }
 
-impl LeaseState {
-    /// Loads the leases from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<LeaseState, TablesError> {
-        let mut leases = LeaseState {
-            was_ever_used: progress::has_lease_format(tables)?,
-            ..LeaseState::default()
-        };
+impl StatePart for LeaseState {
+    fn load(tables: &impl Tables) -> Result<LeaseState, TablesError> {
+        let mut leases = LeaseState::default();
         let damaged = |key: &[u8]| TablesError::Damaged {
             what: format!("the row \"{}\" is not a valid lease", key.escape_ascii()),
         };
@@ -92,6 +88,32 @@ impl LeaseState {
         fault.map_or(Ok(leases), Err)
     }
 
+    fn drain_into(&mut self, batch: &mut impl TableBatch) {
+        for id in std::mem::take(&mut self.dirty) {
+            match self.all.get(&id) {
+                Some(lease) => batch.put(&keys::lease(id), &encode(lease)),
+                None => batch.delete(&keys::lease(id)),
+            }
+        }
+        for ((id, key), attached) in std::mem::take(&mut self.moved) {
+            let table_key = keys::attached(id, &key);
+            if attached {
+                batch.put(&table_key, b"");
+            } else {
+                batch.delete(&table_key);
+            }
+        }
+        if std::mem::take(&mut self.term_dirty) {
+            batch.put(keys::LEASE_TERM, &encode_term(self.term));
+        }
+    }
+
+    fn min_format(&self) -> StateFormat {
+        StateFormat::Leases.required_if(self.has_granted || !self.all.is_empty())
+    }
+}
+
+impl LeaseState {
     pub(super) fn exists(&self, id: i64) -> bool {
         self.all.contains_key(&id)
     }
@@ -140,27 +162,6 @@ impl LeaseState {
         }
         if after != 0 {
             self.moved.insert((after, key.clone()), true);
-        }
-    }
-
-    /// Adds changes that are not in the tables yet to a batch.
-    pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
-        for id in std::mem::take(&mut self.dirty) {
-            match self.all.get(&id) {
-                Some(lease) => batch.put(&keys::lease(id), &encode(lease)),
-                None => batch.delete(&keys::lease(id)),
-            }
-        }
-        for ((id, key), attached) in std::mem::take(&mut self.moved) {
-            let table_key = keys::attached(id, &key);
-            if attached {
-                batch.put(&table_key, b"");
-            } else {
-                batch.delete(&table_key);
-            }
-        }
-        if std::mem::take(&mut self.term_dirty) {
-            batch.put(keys::LEASE_TERM, &encode_term(self.term));
         }
     }
 
@@ -271,7 +272,7 @@ impl<T: Tables> StateMachine<T> {
             ttl,
             born: self.applied.next(),
         };
-        self.leases.was_ever_used = true;
+        self.leases.has_granted = true;
         self.leases.all.insert(id, lease);
         self.leases.dirty.insert(id);
         self.digest.number(id.cast_unsigned());

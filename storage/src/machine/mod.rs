@@ -5,11 +5,12 @@
 //! deterministic: the same entries give the same state, replies and digest on every node, regardless of how they are
 //! batched.
 //!
-//! * A **command** ([`Command`]) goes through the log. [`validate()`] rejects invalid commands before they are
+//! * A **command** ([`LogCommand`]) goes through the log. [`validate()`] rejects invalid commands before they are
 //!   proposed.
 //! * [`StateMachine`] applies chosen entries, and is the only writer. The changes of many entries are collected
 //!   (`pending`) and written to the tables in one batch, together with the applied slot (C2). A put or a comparison
 //!   need not read, because the metadata of recently used keys is cached (`metadata_cache`).
+//! * Besides its keys, the state consists of `parts`, each of which states the oldest `format` that can hold it.
 //! * Each **version** of a key is one table key, newest first (`keys`, `record`). Nothing is overwritten, so a reader
 //!   at a revision needs no lock and no snapshot: it looks up the newest version at or before its revision (`view`).
 //! * A local index lists the changes in revision order, for watches and garbage collection (`change_index`).
@@ -62,6 +63,7 @@ mod deletion;
 pub(crate) mod digest;
 mod encoding;
 mod error;
+mod format;
 mod garbage_collector;
 mod goal;
 mod hash;
@@ -72,10 +74,12 @@ mod key_counter;
 pub(crate) mod keys;
 mod keyspaces;
 mod leases;
+mod log_command;
 mod maintenance;
 mod metadata_cache;
 #[doc(hidden)]
 pub mod mutant;
+mod parts;
 mod pending;
 mod policy;
 mod progress;
@@ -85,7 +89,7 @@ mod read_cache;
 mod reader;
 pub(crate) mod record;
 mod recovery;
-mod reply;
+pub mod reply;
 pub(crate) mod rollback;
 mod scan_hints;
 mod sessions;
@@ -110,7 +114,7 @@ pub use command::{
     LeaseRevoke, LeaseTerm, Op, Put, Range, SortOrder, SortTarget, Txn,
 };
 pub use compaction_filter::{CompactionFilter, LiveKeyCount};
-pub use comparison::{ApplyObserver, HASH_COMMAND, hash_rows};
+pub use comparison::{ApplyObserver, hash_rows};
 pub use configurations::is_configurations_row;
 pub use copying::{
     CopiedPut, CopiedVersion, CopyChange, CopyProgress, CopyStep, CopyTotals, Fingerprint, Mirror, MirrorChange,
@@ -118,7 +122,7 @@ pub use copying::{
     SyncRound,
 };
 pub use deferred_reads::{DeferredReads, ReadDelegate, ReplyPages};
-pub use encoding::{CommandDecodeError, FORMAT, MAX_DEPTH};
+pub use encoding::MAX_DEPTH;
 pub use error::KvError;
 pub use garbage_collector::{GarbageCollector, GcLimits, GcStepResult};
 pub use goal::{GoalCommand, GoalRecord, GoalReport, SystemChange};
@@ -132,6 +136,7 @@ pub use keyspaces::{
     replica_may_stop,
 };
 pub use leases::{Lease, LeaseEvent, is_lease_term};
+pub use log_command::{CommandDecodeError, FORMAT, LogCommand};
 pub use maintenance::{
     LogAvailability, MaintenancePermit, MaintenancePermits, PermitChange, PermitKind, PermitRejection,
 };
@@ -140,9 +145,7 @@ pub use progress::ApplyProgress;
 pub use range::{Page, RangeSummary};
 pub use reader::{Flusher, ReadError, Reader};
 pub use recovery::{LogReferences, RecoveryCommand};
-pub use reply::{
-    CommandResult, DeleteRangeReply, KeyValue, OpReply, OpResult, PutReply, RangeReply, Reply, Revision, TxnReply,
-};
+pub use reply::{DeleteRangeReply, KeyValue, OpReply, OpResult, PutReply, RangeReply, Revision, TxnReply};
 pub use rollback::{RollbackCommand, RollbackOutcome, RollbackPage, RollbackPhase, RollbackProgress, RollbackStep};
 pub use sessions::is_session;
 pub use state_row::{KeyVersion, StateRow, progress_row};

@@ -5,17 +5,16 @@
 
 use std::num::NonZeroU64;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::apply::StateMachine;
+use super::format::StateFormat;
+use super::parts::StatePart;
+use super::progress::SharedState;
 use super::reader::Reader;
 use super::reply::Reply;
 use super::{keys, tagged};
 use crate::tables::{TableBatch, Tables, TablesError};
-
-/// The command format, and a tag that no other command has.
-const COMMAND_PREFIX: [u8; 2] = [8, 0x7f];
 
 /// Whether the clients of a keyspace need a certificate from the keyspace's own CA.
 ///
@@ -106,40 +105,25 @@ pub enum PolicyCommand {
     },
 }
 
-impl PolicyCommand {
-    /// Returns the command as the payload of a log entry.
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        tagged::encode(&COMMAND_PREFIX, self).into()
-    }
-
-    /// Decodes the output of [`PolicyCommand::encode`]. Returns `None` for any other payload.
-    #[must_use]
-    pub fn decode(payload: &[u8]) -> Option<PolicyCommand> {
-        tagged::decode(&COMMAND_PREFIX, payload)
-    }
-
-    /// Returns whether the command with this reply has changed the policy.
-    #[must_use]
-    pub fn took_effect(reply: &Reply) -> bool {
-        matches!(reply, Reply::Leave { changed: true })
-    }
-}
-
 /// The policy, and whether it has changes that are not in the tables yet.
 pub(super) struct PolicyState {
     pub(super) current: KeyspacePolicy,
+    /// Whether the policy has changed since the state was opened.
+    has_changed: bool,
     dirty: bool,
 }
 
-impl PolicyState {
-    pub(super) fn load(tables: &impl Tables) -> Result<PolicyState, TablesError> {
+impl StatePart for PolicyState {
+    fn load(tables: &impl Tables) -> Result<PolicyState, TablesError> {
         let current = tagged::load_row(tables, keys::POLICY)?;
-        Ok(PolicyState { current, dirty: false })
+        Ok(PolicyState {
+            current,
+            has_changed: false,
+            dirty: false,
+        })
     }
 
-    /// Adds changes that are not in the tables yet to a batch.
-    pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
+    fn drain_into(&mut self, batch: &mut impl TableBatch) {
         if !std::mem::take(&mut self.dirty) {
             return;
         }
@@ -148,6 +132,18 @@ impl PolicyState {
         } else {
             batch.delete(keys::POLICY);
         }
+    }
+
+    fn min_format(&self) -> StateFormat {
+        if self.current.is_set() {
+            StateFormat::Policies
+        } else {
+            StateFormat::AFTER_USE.required_if(self.has_changed)
+        }
+    }
+
+    fn publish(&self, shared: &SharedState<impl Tables>) {
+        shared.publish_policy(self.current);
     }
 }
 
@@ -159,10 +155,9 @@ impl<T: Tables> StateMachine<T> {
         if changed {
             self.digest.bytes(&tagged::encode_row(&self.policy.current));
             self.policy.dirty = true;
-            self.leases.was_ever_used = true;
+            self.policy.has_changed = true;
         }
-        // `Reply` is exhaustive, so this shares the variant of maintenance permits.
-        Reply::Leave { changed }
+        Reply::Policy { changed }
     }
 }
 

@@ -12,6 +12,7 @@ use super::change_index::ChangeIndex;
 use super::copying::CopyProgress;
 use super::deferred_reads::CompactionPins;
 use super::digest::Digest;
+use super::format::StateFormat;
 use super::goal::GoalRecord;
 use super::key_count_index::KeyCountIndex;
 use super::keys;
@@ -40,23 +41,8 @@ pub struct ApplyProgress {
     pub compacted: i64,
 }
 
-/// The format of a state that never had a lease, user or alarm. Format 1 has no compacted revision, format 2 no
-/// configurations and format 3 no sessions. All of them are read, and upgraded with the next batch.
-const FORMAT_BASIC: u8 = 4;
-/// The format from the first lease, user or alarm on. Builds without leases reject it.
-const FORMAT_LEASES: u8 = 5;
-/// The format from the first keyspace on. Builds without keyspaces reject it.
-const FORMAT_KEYSPACES: u8 = 6;
-/// The format of a store that was imported or has local reads. Builds without import support reject it.
-const FORMAT_IMPORTS: u8 = 7;
-/// The format from the first survival goal on, and while there is a placement. Builds without these reject it.
-const FORMAT_GOALS: u8 = 8;
-/// The format from the first rollback, tombstone of a keyspace or access record on. Builds without these reject it.
-const FORMAT_ROLLBACKS: u8 = 9;
-/// The format while the keyspace has a policy. Builds that would not enforce the policy reject it.
-const FORMAT_POLICIES: u8 = 10;
 const ROW_LEN_FORMAT_1: usize = 1 + 8 + 8 + 8;
-pub(super) const PROGRESS_ROW_LEN: usize = ROW_LEN_FORMAT_1 + 8;
+const PROGRESS_ROW_LEN: usize = ROW_LEN_FORMAT_1 + 8;
 
 /// The compacted revision of a new store. As in etcd it is -1, so that a compaction at revision 0 succeeds once.
 const NEVER_COMPACTED: i64 = -1;
@@ -71,41 +57,11 @@ impl ApplyProgress {
     };
 
     pub(super) fn encode(self) -> [u8; PROGRESS_ROW_LEN] {
-        self.encode_as(FORMAT_BASIC)
+        self.encode_as(StateFormat::Basic)
     }
 
-    /// Like [`encode`](ApplyProgress::encode), for a state that has or had leases.
-    pub(super) fn encode_with_leases(self) -> [u8; PROGRESS_ROW_LEN] {
-        self.encode_as(FORMAT_LEASES)
-    }
-
-    /// Like [`encode`](ApplyProgress::encode), for a state that has or had keyspace data.
-    pub(super) fn encode_with_keyspaces(self) -> [u8; PROGRESS_ROW_LEN] {
-        self.encode_as(FORMAT_KEYSPACES)
-    }
-
-    /// Like [`encode`](ApplyProgress::encode), for a state that has local reads, or in which an import has begun.
-    pub(super) fn encode_with_copy(self) -> [u8; PROGRESS_ROW_LEN] {
-        self.encode_as(FORMAT_IMPORTS)
-    }
-
-    /// Like [`encode`](ApplyProgress::encode), for a state that has or had a survival goal, or has a placement.
-    pub(super) fn encode_with_goal(self) -> [u8; PROGRESS_ROW_LEN] {
-        self.encode_as(FORMAT_GOALS)
-    }
-
-    /// Like [`encode`](ApplyProgress::encode), for a state with a rollback, a tombstone or access records.
-    pub(super) fn encode_with_rollback(self) -> [u8; PROGRESS_ROW_LEN] {
-        self.encode_as(FORMAT_ROLLBACKS)
-    }
-
-    /// Like [`encode`](ApplyProgress::encode), for a state with a policy.
-    pub(super) fn encode_with_policy(self) -> [u8; PROGRESS_ROW_LEN] {
-        self.encode_as(FORMAT_POLICIES)
-    }
-
-    fn encode_as(self, format: u8) -> [u8; PROGRESS_ROW_LEN] {
-        let mut bytes = [format; PROGRESS_ROW_LEN];
+    pub(super) fn encode_as(self, format: StateFormat) -> [u8; PROGRESS_ROW_LEN] {
+        let mut bytes = [format as u8; PROGRESS_ROW_LEN];
         bytes[1..9].copy_from_slice(&self.applied.0.to_le_bytes());
         bytes[9..17].copy_from_slice(&self.revision.0.to_le_bytes());
         bytes[17..25].copy_from_slice(&self.digest.to_le_bytes());
@@ -146,13 +102,11 @@ impl ApplyProgress {
             });
         };
         // The new cluster's state has no keyspace data and no import progress, so it needs no format newer than
-        // `FORMAT_LEASES`, unless it has a policy.
-        let format = if row.first() == Some(&FORMAT_POLICIES) {
-            FORMAT_POLICIES
-        } else if row.first() >= Some(&FORMAT_LEASES) {
-            FORMAT_LEASES
+        // that of leases, unless it has a policy.
+        let format = if row.first() == Some(&(StateFormat::Policies as u8)) {
+            StateFormat::Policies
         } else {
-            FORMAT_BASIC
+            StateFormat::floor_after(row)
         };
         Ok(progress.encode_as(format).to_vec())
     }
@@ -181,7 +135,7 @@ impl ApplyProgress {
         let number = |at: usize| u64::from_le_bytes(std::array::from_fn(|index| bytes[at + index]));
         let compacted = match (bytes.first(), bytes.len()) {
             (Some(1), ROW_LEN_FORMAT_1) => NEVER_COMPACTED,
-            (Some(2..=FORMAT_POLICIES), PROGRESS_ROW_LEN) => number(25).cast_signed(),
+            (Some(2..=StateFormat::NEWEST), PROGRESS_ROW_LEN) => number(25).cast_signed(),
             _ => return Err(decode_error(bytes)),
         };
         Ok(ApplyProgress {
@@ -191,12 +145,6 @@ impl ApplyProgress {
             compacted,
         })
     }
-}
-
-/// Returns whether the tables have the format with leases.
-pub(super) fn has_lease_format(tables: &impl Tables) -> Result<bool, TablesError> {
-    let bytes = tables.get(keys::META)?;
-    Ok(bytes.is_some_and(|bytes| bytes.first() >= Some(&FORMAT_LEASES)))
 }
 
 /// Returns whether the tables have no version of any key. The revision does not tell, because an import stores versions
@@ -212,9 +160,9 @@ pub(super) fn has_no_versions(tables: &impl Tables) -> Result<bool, TablesError>
 
 fn decode_error(bytes: &[u8]) -> TablesError {
     match bytes.first() {
-        Some(format) if *format > FORMAT_POLICIES => TablesError::Newer {
+        Some(format) if *format > StateFormat::NEWEST => TablesError::Newer {
             found: *format,
-            known: FORMAT_POLICIES,
+            known: StateFormat::NEWEST,
         },
         _ => TablesError::Damaged {
             what: format!("{bytes:?} is not a valid progress row"),
@@ -510,12 +458,12 @@ mod tests {
         let mut without_configurations = progress.encode();
         without_configurations[0] = 2;
         assert_eq!(load(&without_configurations), Ok(progress));
-        assert_eq!(load(&progress.encode_with_leases()), Ok(progress));
-        assert_eq!(load(&progress.encode_with_keyspaces()), Ok(progress));
-        assert_eq!(load(&progress.encode_with_copy()), Ok(progress));
-        assert_eq!(load(&progress.encode_with_goal()), Ok(progress));
+        assert_eq!(load(&progress.encode_as(StateFormat::Leases)), Ok(progress));
+        assert_eq!(load(&progress.encode_as(StateFormat::Keyspaces)), Ok(progress));
+        assert_eq!(load(&progress.encode_as(StateFormat::Imports)), Ok(progress));
+        assert_eq!(load(&progress.encode_as(StateFormat::Goals)), Ok(progress));
         let mut newer = progress.encode();
-        newer[0] = FORMAT_POLICIES + 1;
+        newer[0] = StateFormat::NEWEST + 1;
         let error = load(&newer).expect_err("a newer format").to_string();
         assert!(
             error.contains("format 11, and this build reads formats up to 10"),

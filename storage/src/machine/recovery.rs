@@ -9,13 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use super::apply::StateMachine;
 use super::command::Command;
+use super::configurations;
 use super::keyspaces::{KeyspaceChange, Keyspaces, PlacementCommand, PlacementRule};
+use super::log_command::LogCommand;
 use super::reader::Reader;
-use super::{configurations, tagged};
+use super::sessions::Sessions;
 use crate::tables::{Tables, TablesError};
-
-/// The byte after the command format. No other command of these formats has it.
-const TAG: u8 = 0x7e;
 
 /// The lowest origin in the ID of a [`RecoveryCommand`], and its process number, which no process of a node has (X4).
 const FIRST_ORIGIN: NodeId = NodeId(1 << 63);
@@ -72,27 +71,6 @@ impl RecoveryCommand {
         commands.extend(batch.iter().filter(|command| command.id != id));
         Batch::pack(&commands)
     }
-
-    /// Returns the oldest command format that has this command.
-    fn format(&self) -> u8 {
-        match self {
-            RecoveryCommand::NoLoss | RecoveryCommand::PossibleLoss { .. } => 8,
-            RecoveryCommand::SkipRevisions { .. } => RecoveryCommand::SKIP_FORMAT,
-        }
-    }
-
-    /// Returns the command as the payload of a log entry.
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        tagged::encode(&[self.format(), TAG], self).into()
-    }
-
-    /// Decodes the output of [`RecoveryCommand::encode`]. Returns `None` for any other payload.
-    #[must_use]
-    pub fn decode(payload: &[u8]) -> Option<RecoveryCommand> {
-        let (format, rest) = payload.split_first()?;
-        tagged::decode(&[TAG], rest).filter(|command: &RecoveryCommand| command.format() == *format)
-    }
 }
 
 /// What one log has recorded about others. A recovery that may lose entries must move those logs past these values.
@@ -110,15 +88,17 @@ pub struct LogReferences {
 impl LogReferences {
     /// Adds the references of a command that is not applied yet.
     pub fn add_command(&mut self, payload: &Bytes) {
-        if let Some(PlacementCommand::Follow { cluster, version, rule }) = PlacementCommand::decode(payload) {
-            self.followed = self.followed.max(cluster.0);
-            if self.placement.as_ref().is_none_or(|(known, _)| *known < version) {
-                self.placement = Some((version, rule));
+        match LogCommand::decode(payload) {
+            Ok(LogCommand::Placement(PlacementCommand::Follow { cluster, version, rule })) => {
+                self.followed = self.followed.max(cluster.0);
+                if self.placement.as_ref().is_none_or(|(known, _)| *known < version) {
+                    self.placement = Some((version, rule));
+                }
             }
-        }
-        match Command::decode(payload) {
-            Ok(Command::Keyspace(KeyspaceChange::Follow { cluster })) => self.followed = self.followed.max(cluster.0),
-            Ok(Command::Keyspace(KeyspaceChange::Introduce { number, configuration })) => {
+            Ok(LogCommand::Store(Command::Keyspace(KeyspaceChange::Follow { cluster }))) => {
+                self.followed = self.followed.max(cluster.0)
+            }
+            Ok(LogCommand::Store(Command::Keyspace(KeyspaceChange::Introduce { number, configuration }))) => {
                 let epoch = Configurations::decode(configuration).map_or(0, |known| known.newest().epoch().0);
                 let newest = self.epochs.entry(number).or_default();
                 *newest = epoch.max(*newest);
@@ -152,14 +132,15 @@ impl<T: Tables> Reader<T> {
     }
 }
 
-impl<T: Tables> StateMachine<T> {
+impl Sessions {
     /// Returns whether the log was ever recovered. Builds without the fence (R14) must not open its state then.
-    pub(super) fn was_recovered(&self) -> bool {
-        self.sessions
-            .processes_from(FIRST_ORIGIN)
+    pub(super) fn has_recovery(&self) -> bool {
+        self.processes_from(FIRST_ORIGIN)
             .any(|process| process == PROCESS_NUMBER)
     }
+}
 
+impl<T: Tables> StateMachine<T> {
     pub(super) fn apply_recovery(&mut self, command: RecoveryCommand) {
         // An archive of the other side of the partition must differ from here on (H7).
         self.digest.bytes(&command.encode());

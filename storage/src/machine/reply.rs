@@ -50,6 +50,7 @@ pub struct CommandResult {
 
 /// The reply to a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum Reply {
     /// The reply to a put.
     Put(PutReply),
@@ -87,12 +88,24 @@ pub enum Reply {
     /// The reply to a step of an import, with the import's progress.
     Copy(Box<CopyProgress>),
     /// A step of a mirror was rejected for this reason.
-    Objection(MirrorRejection),
+    MirrorRejected(MirrorRejection),
     /// The reply to a change of maintenance permits.
-    Leave {
+    Permit {
         /// Whether the change took effect.
         changed: bool,
     },
+    /// The reply to a change of admin tokens or revoked certificates.
+    Access {
+        /// Whether the change took effect.
+        changed: bool,
+    },
+    /// The reply to a change of the keyspace's policy.
+    Policy {
+        /// Whether the policy has changed.
+        changed: bool,
+    },
+    /// A command without a result was applied: a change of the goal, a step of a rollback, a recovery or a hash.
+    Done,
 }
 
 /// The reply to a put.

@@ -16,7 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use paxos::CommandId;
 use quorum::NodeId;
 
+use super::format::StateFormat;
 use super::keys;
+use super::parts::StatePart;
 use crate::tables::{ScanStep, TableBatch, Tables, TablesError};
 
 /// A sequence number that is more than this far below the newest applied one is treated as applied. A node has far
@@ -54,9 +56,8 @@ struct Session {
     runs: Vec<(u64, u64)>,
 }
 
-impl Sessions {
-    /// Loads the sessions from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<Sessions, TablesError> {
+impl StatePart for Sessions {
+    fn load(tables: &impl Tables) -> Result<Sessions, TablesError> {
         let mut sessions = BTreeMap::new();
         let mut fault = None;
         tables.scan(
@@ -82,6 +83,18 @@ impl Sessions {
         }
     }
 
+    fn drain_into(&mut self, batch: &mut impl TableBatch) {
+        for node in std::mem::take(&mut self.dirty) {
+            batch.put(&keys::session(node.0), &self.sessions[&node].encode());
+        }
+    }
+
+    fn min_format(&self) -> StateFormat {
+        StateFormat::Policies.required_if(self.has_recovery())
+    }
+}
+
+impl Sessions {
     /// Returns the newest known process of a node, or 0 if there is none.
     pub(super) fn newest(&self, node: NodeId) -> u64 {
         self.sessions.get(&node).map_or(0, |session| session.boot)
@@ -109,13 +122,6 @@ impl Sessions {
     /// Returns the newest process number of each origin from `first` on.
     pub(super) fn processes_from(&self, first: NodeId) -> impl Iterator<Item = u64> {
         self.sessions.range(first..).map(|(_, session)| session.boot)
-    }
-
-    /// Adds changes that are not in the tables yet to a batch.
-    pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
-        for node in std::mem::take(&mut self.dirty) {
-            batch.put(&keys::session(node.0), &self.sessions[&node].encode());
-        }
     }
 }
 

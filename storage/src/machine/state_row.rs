@@ -9,6 +9,7 @@ use paxos::Slot;
 
 use super::auth::{self, AuthState, Role, User};
 use super::copying::is_finished_copy;
+use super::format::StateFormat;
 use super::leases::{self, Lease};
 use super::progress::ApplyProgress;
 use super::record::VersionRecord;
@@ -140,7 +141,7 @@ pub fn progress_row(progress: ApplyProgress, plain: bool) -> (Vec<u8>, Vec<u8>) 
     let row = if plain {
         progress.encode()
     } else {
-        progress.encode_with_leases()
+        progress.encode_as(StateFormat::Leases)
     };
     (keys::META.to_vec(), row.to_vec())
 }

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use paxos::{Batch, Command as Logged, CommandId, Entry, Value};
 use quorum::NodeId;
 
-use super::{Command, CommandResult, StateMachine};
+use super::reply::CommandResult;
+use super::{Command, StateMachine};
 use crate::tables::{MemoryTables, ScanStep, TableBatch, Tables};
 
 /// Applies one command in the next slot.
@@ -23,7 +24,7 @@ pub(super) fn apply_payload(machine: &mut StateMachine<MemoryTables>, payload: B
     let value = Value::Commands(Batch::pack(&[Logged { id, payload }]));
     let mut answer = None;
     machine
-        .apply(&[Entry { slot, value }], |_| true, |_, applied| answer = Some(applied))
+        .apply_entries(&[Entry { slot, value }], |_| true, |_, applied| answer = Some(applied))
         .expect("memory does not fail");
     answer.expect("one command, one answer")
 }

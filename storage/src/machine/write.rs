@@ -61,9 +61,9 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
                 if auth.enabled && auth.revision != guarded.auth && !mutated(StorageMutant::RightsOutlived) {
                     return Ok(Err(KvError::AuthMoved));
                 }
-                match Command::decode(&guarded.payload) {
-                    Ok(Command::Guarded(_)) | Err(_) => Ok(Err(KvError::Malformed)),
-                    Ok(command) => self.execute_authorized(command),
+                match guarded.command() {
+                    Some(Command::Guarded(_)) | None => Ok(Err(KvError::Malformed)),
+                    Some(command) => self.execute_authorized(command),
                 }
             }
             command

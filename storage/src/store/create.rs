@@ -38,7 +38,7 @@ pub enum DirectoryStatus {
     Strangers,
     /// A data directory whose creation was interrupted; no node has run on it.
     HalfMade,
-    /// A data directory for [`Store::open`](super::Store::open).
+    /// A data directory for [`Store::start`](super::Store::start).
     Something,
 }
 

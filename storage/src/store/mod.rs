@@ -20,7 +20,7 @@ use quorum::NodeId;
 use thiserror::Error;
 
 use crate::files::exists;
-use crate::journal::{Identity, Journal, JournalHooks, JournalSettings, JournalView, OpenError, write_ahead_log_bytes};
+use crate::journal::{Identity, Journal, JournalSettings, JournalView, OpenError, WriterHooks, write_ahead_log_bytes};
 use crate::machine::{HEAD_CACHE_BYTES, StateMachine};
 use crate::memory::MemoryBudget;
 use crate::snapshot::installed;
@@ -150,8 +150,8 @@ impl Store {
     }
 
     /// Creates an empty store for a new node in `dir`, which must be empty, missing or [partly
-    /// created](DirectoryStatus::HalfMade). After a crash, either the store is complete and durable, or [`Store::open`]
-    /// rejects the directory.
+    /// created](DirectoryStatus::HalfMade). After a crash, either the store is complete and durable, or
+    /// [`Store::start`] rejects the directory.
     ///
     /// # Errors
     /// Returns a [`StoreError`]. A data directory that a node has used is never modified.
@@ -180,7 +180,7 @@ impl Store {
         Ok(JournalView::open(&journal_dir(dir))?.owner()?)
     }
 
-    /// Opens the store in `dir` if its journal is undamaged and belongs to `expected`.
+    /// Opens the store in `dir` if its journal is undamaged and belongs to `expected`, and starts the writer thread.
     ///
     /// The journal is opened first, which locks the directory against a second process. Then a fetched snapshot is
     /// installed if it is newer than the state. A damaged or missing state is replaced by an empty one, provided that
@@ -189,26 +189,26 @@ impl Store {
     ///
     /// # Errors
     /// Returns a [`StoreError`], in which case the node must not start.
-    pub fn open(
+    pub fn start(
         dir: &Path,
         expected: &Identity,
         settings: StoreSettings,
-        hooks: JournalHooks,
+        hooks: WriterHooks,
         registry: &Registry,
     ) -> Result<Store, StoreError> {
-        Store::open_with_budget(dir, expected, settings, hooks, registry, None)
+        Store::start_with_budget(dir, expected, settings, hooks, registry, None)
     }
 
-    /// Like [`Store::open`], but the store's caches and write buffers are part of `budget`, if there is one. That also
+    /// Like [`Store::start`], but the store's caches and write buffers are part of `budget`, if there is one. That also
     /// applies to a state that [`Store::open_state`] opens later.
     ///
     /// # Errors
-    /// As [`Store::open`].
-    pub fn open_with_budget(
+    /// As [`Store::start`].
+    pub fn start_with_budget(
         dir: &Path,
         expected: &Identity,
         settings: StoreSettings,
-        hooks: JournalHooks,
+        hooks: WriterHooks,
         registry: &Registry,
         budget: Option<&MemoryBudget>,
     ) -> Result<Store, StoreError> {
@@ -221,7 +221,7 @@ impl Store {
             return Err(StoreError::Condemned { dir, why });
         }
         let journal =
-            Journal::open_with_budget(&journal_dir(dir), expected, settings.journal, hooks, registry, budget)?;
+            Journal::start_with_budget(&journal_dir(dir), expected, settings.journal, hooks, registry, budget)?;
         create::finish(dir).map_err(directory)?;
         let (machine, recovered) = Store::open_state(dir, expected, settings, &journal)?;
         Ok(Store {
@@ -231,11 +231,11 @@ impl Store {
         })
     }
 
-    /// Opens the state in `dir` like [`Store::open`], including the installation of a fetched snapshot. The journal
+    /// Opens the state in `dir` like [`Store::start`], including the installation of a fetched snapshot. The journal
     /// must be open and [idle](Journal::wait_until_idle), and the current state must be closed.
     ///
     /// # Errors
-    /// As [`Store::open`].
+    /// As [`Store::start`].
     pub fn open_state(
         dir: &Path,
         expected: &Identity,

@@ -7,14 +7,15 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use paxos::{Ballot, Batch, ClusterId, CommandId, Entry, Record, Value, Write, WriteId};
+use paxos::effect::Write;
+use paxos::{Ballot, Batch, ClusterId, CommandId, Entry, Record, Value, WriteId};
 use prometheus::Registry;
 use quorum::{Incarnation, NodeId};
 use tempfile::TempDir;
 
 use super::mutant::{self, ValueLogMutant};
 use super::*;
-use crate::journal::{Identity, JournalHooks, JournalSettings, OpenError};
+use crate::journal::{Identity, JournalSettings, OpenError, WriterHooks};
 use crate::machine::mutant::{MutantTestCase, assert_killed_with};
 use crate::machine::{
     Command, Compact, GcLimits, GuardedCommand, LeaseGrant, Op, Put, Range, ReadError, StateMachine, Txn,
@@ -112,7 +113,7 @@ impl TestNode {
 
     fn open(dir: TempDir) -> Result<TestNode, StoreError> {
         let (sender, persisted) = sync_channel(1);
-        let hooks = JournalHooks {
+        let hooks = WriterHooks {
             release: Box::new(drop),
             persisted: Box::new(move |id| _ = sender.send(id)),
             failed: Box::new(|error| panic!("{error}")),
@@ -124,7 +125,7 @@ impl TestNode {
             },
             ..StoreSettings::default()
         };
-        let store = Store::open(dir.path(), &identity(), settings, hooks, &Registry::new())?;
+        let store = Store::start(dir.path(), &identity(), settings, hooks, &Registry::new())?;
         Ok(TestNode {
             store,
             persisted,
@@ -140,7 +141,7 @@ impl TestNode {
             records,
             then: Vec::new(),
         };
-        self.store.journal.submit(vec![write]).expect("an empty queue");
+        self.store.journal.append(vec![write]).expect("an empty queue");
         assert_eq!(self.persisted.recv(), Ok(WriteId(self.writes)));
     }
 
@@ -151,7 +152,7 @@ impl TestNode {
         let entry = Entry { slot, value };
         let value = entry.value.clone();
         self.commit(vec![Record::Learned { slot, value }, Record::Chosen(slot)]);
-        let applied = self.store.machine.apply(
+        let applied = self.store.machine.apply_entries(
             [&entry],
             |_| true,
             |_, applied| {
@@ -436,7 +437,7 @@ fn every_kind_of_put_is_written_once_and_gives_the_state_of_any_other_node() {
     let mut other = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
     for command in &commands {
         let entry = node.run(command);
-        other.apply([&entry], |_| false, |_, _| {}).expect("memory");
+        other.apply_entries([&entry], |_| false, |_, _| {}).expect("memory");
     }
     assert_eq!(node.store.machine.progress(), other.progress());
     assert_eq!(Ok(node.rows()), rows(&other.tables().freeze()));

@@ -7,7 +7,7 @@ use crate::common::{JournalEvent, hooks, identity, voted, write};
 use crate::faulty_disk::FaultyDisk;
 use paxos::{Entry, Slot, Value};
 use prometheus::Registry;
-use storage::journal::{Journal, JournalSettings, SubmitError};
+use storage::journal::{AppendError, Journal, JournalSettings};
 use storage::tables::StateSettings;
 use storage::{Store, StoreSettings};
 
@@ -39,7 +39,7 @@ fn one_failed_background_write_closes_the_journal_permanently() {
     let dir = disk.directory().join("journal");
     Journal::create(&dir, &identity()).expect("an empty directory");
     let (hooks, events) = hooks();
-    let journal = Journal::open(&dir, &identity(), settings().journal, hooks, &Registry::new());
+    let journal = Journal::start(&dir, &identity(), settings().journal, hooks, &Registry::new());
     // Do not drop the journal. Closing RocksDB could block while it is recovering, and a failed node does not wait for
     // that either.
     let journal = ManuallyDrop::new(journal.expect("a fresh journal"));
@@ -49,9 +49,9 @@ fn one_failed_background_write_closes_the_journal_permanently() {
     let reason = loop {
         assert!(begun.elapsed() < FAILURE_TIMEOUT, "{id} writes, and nothing failed");
         id += 1;
-        match journal.submit(vec![write(id, vec![voted(id, 1)])]) {
+        match journal.append(vec![write(id, vec![voted(id, 1)])]) {
             Ok(()) => {}
-            Err(SubmitError::Failed(error)) => break error.to_string(),
+            Err(AppendError::Failed(error)) => break error.to_string(),
             Err(error) => panic!("{error}"),
         }
         loop {
@@ -81,7 +81,7 @@ fn a_state_whose_file_could_not_be_written_once_is_not_flushed_any_more() {
     let dir = disk.directory().join("store");
     Store::create(&dir, &identity()).expect("an empty directory");
     let (hooks, _events) = hooks();
-    let store = Store::open(&dir, &identity(), settings(), hooks, &Registry::new());
+    let store = Store::start(&dir, &identity(), settings(), hooks, &Registry::new());
     let mut store = ManuallyDrop::new(store.expect("a fresh store"));
     let entry = Entry {
         slot: Slot(1),
@@ -89,7 +89,7 @@ fn a_state_whose_file_could_not_be_written_once_is_not_flushed_any_more() {
     };
     store
         .machine
-        .apply(&[entry], |_| false, |_, _| {})
+        .apply_entries(&[entry], |_| false, |_, _| {})
         .expect("a healthy disk");
     disk.order("fail write state/0*.sst 0 1 28");
     for attempt in 1..=3 {
@@ -110,7 +110,7 @@ fn the_journal_can_compact_during_a_full_compaction_of_the_state() {
     let dir = tempfile::tempdir().expect("a directory");
     Store::create(dir.path(), &identity()).expect("an empty directory");
     let (hooks, _events) = hooks();
-    let _store = Store::open(dir.path(), &identity(), settings(), hooks, &Registry::new()).expect("a fresh store");
+    let _store = Store::start(dir.path(), &identity(), settings(), hooks, &Registry::new()).expect("a fresh store");
     let threads = std::fs::read_dir("/proc/self/task").expect("Linux").flatten();
     let names = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("comm")).ok());
     let compacting = names.filter(|name| name.starts_with("rocksdb:low")).count();

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use paxos::{Batch, ClusterId, Command as Logged, CommandId, Entry, Slot, Value};
 use quorum::{Epoch, NodeId};
+use storage::machine::reply::{CommandResult, Reply};
 use storage::machine::*;
 use storage::snapshot::{MemorySink, SnapshotOrigin, SnapshotSource, SnapshotStager};
 use storage::tables::{MemoryTables, ScanStep, Tables, TablesError};
@@ -36,7 +37,7 @@ impl<T: Tables> TestStore<T> {
         };
         let mut answer = None;
         self.machine
-            .apply(&[entry], |_| true, |_, applied| answer = Some(applied))
+            .apply_entries(&[entry], |_| true, |_, applied| answer = Some(applied))
             .expect("a healthy disk");
         answer.expect("one command, one answer")
     }
@@ -428,7 +429,7 @@ fn a_command_of_a_newer_build_stops_the_state_machine() {
     };
     let error = store
         .machine
-        .apply(&[entry], |_| true, |_, _| {})
+        .apply_entries(&[entry], |_| true, |_, _| {})
         .expect_err("it is newer");
     assert!(error.to_string().contains("a newer build proposed it"), "{error}");
     assert_eq!(store.machine.progress().applied, Slot::ZERO);

@@ -68,7 +68,7 @@ fn reopened(machine: &StateMachine<MemoryTables>) -> StateMachine<MemoryTables> 
 }
 
 fn apply(machine: &mut StateMachine<MemoryTables>, entries: &[Entry]) {
-    machine.apply(entries, |_| false, |_, _| {}).expect("memory");
+    machine.apply_entries(entries, |_| false, |_, _| {}).expect("memory");
 }
 
 fn known(configurations: &Configurations) -> Vec<(u64, u64)> {

@@ -112,12 +112,12 @@ fn create_crashed_store(dir: &Path) {
             };
             records.push(Record::Heard(vec![(peer, extent)]));
         }
-        store.journal.submit(vec![write(slot, records)]).expect("a short queue");
+        store.journal.append(vec![write(slot, records)]).expect("a short queue");
         await_write(&heard, slot);
         if slot <= CHOSEN {
             store
                 .machine
-                .apply(&[entry(slot)], |_| false, |_, _| {})
+                .apply_entries(&[entry(slot)], |_| false, |_, _| {})
                 .expect("a healthy disk");
         }
         if FLUSH_SLOTS.contains(&slot) {
@@ -176,7 +176,7 @@ fn of_tables(tables: &RocksTables) -> Result<ObservedData, String> {
 fn read_journal(dir: &Path) -> Result<ObservedData, String> {
     let (hooks, _events) = hooks();
     let place = dir.join("journal");
-    let journal = Journal::open(&place, &identity(), settings().journal, hooks, &Registry::new());
+    let journal = Journal::start(&place, &identity(), settings().journal, hooks, &Registry::new());
     of_journal(&journal.map_err(|error| error.to_string())?, Slot(0))
 }
 
@@ -191,7 +191,7 @@ fn read_state(dir: &Path) -> Result<ObservedData, String> {
 fn read_all(dir: &Path) -> Result<ObservedData, String> {
     let (hooks, _events) = hooks();
     let store =
-        Store::open(dir, &identity(), settings(), hooks, &Registry::new()).map_err(|error| error.to_string())?;
+        Store::start(dir, &identity(), settings(), hooks, &Registry::new()).map_err(|error| error.to_string())?;
     if dir.join("state.damaged").exists() {
         return Err("the state was set aside".to_owned());
     }
@@ -215,7 +215,7 @@ fn replay(machine: &mut StateMachine<RocksTables>, recovered: &paxos::RecoveredS
         })
         .collect();
     machine
-        .apply(&entries, |_| false, |_, _| {})
+        .apply_entries(&entries, |_| false, |_, _| {})
         .map_err(|error| error.to_string())
 }
 

@@ -36,7 +36,7 @@ fn open_with_events(dir: &Path) -> Result<(Store, Receiver<JournalEvent>), Store
 fn peer(slots: u64) -> StateMachine<MemoryTables> {
     let mut machine = StateMachine::open(MemoryTables::new(), 1 << 10).expect("empty tables");
     let entries: Vec<Entry> = (1..=slots).map(entry).collect();
-    machine.apply(&entries, |_| false, |_, _| {}).expect("memory");
+    machine.apply_entries(&entries, |_| false, |_, _| {}).expect("memory");
     machine
 }
 
@@ -70,7 +70,7 @@ fn create_lagging_node(dir: &Path) {
     let (mut store, events) = open_with_events(dir).expect("a fresh store");
     run(&mut store, &events, 1..=20);
     let records = vec![voted(30, 2), voted(130, 2), Record::Promised(ballot(3))];
-    store.journal.submit(vec![write(21, records)]).expect("a short queue");
+    store.journal.append(vec![write(21, records)]).expect("a short queue");
     await_write(&events, 21);
 }
 
@@ -99,9 +99,10 @@ fn assert_installed(dir: &Path) {
         for machine in 101..=103 {
             store
                 .machine
-                .apply(&[entry(machine)], |_| false, |_, _| {})
+                .apply_entries(&[entry(machine)], |_| false, |_, _| {})
                 .expect("a healthy disk");
-            peer.apply(&[entry(machine)], |_| false, |_, _| {}).expect("memory");
+            peer.apply_entries(&[entry(machine)], |_| false, |_, _| {})
+                .expect("memory");
         }
         assert_eq!(store.machine.progress(), peer.progress());
     }
@@ -145,7 +146,7 @@ fn a_fetched_state_is_installed_beside_a_journal_that_stays_open() {
     let Store { journal, machine, .. } = store;
     stage(&live, &peer(100), None);
     journal
-        .submit(vec![write(7, vec![voted(131, 4)])])
+        .append(vec![write(7, vec![voted(131, 4)])])
         .expect("a short queue");
     drop(machine);
     journal.wait_until_idle();
@@ -163,7 +164,7 @@ fn a_fetched_state_is_installed_beside_a_journal_that_stays_open() {
     let slots: Vec<u64> = recovered.log.iter().map(|(slot, _)| slot.0).collect();
     assert_eq!(slots, [130, 131]);
     journal
-        .submit(vec![write(1, vec![voted(132, 5)])])
+        .append(vec![write(1, vec![voted(132, 5)])])
         .expect("a short queue");
     await_write(&events, 1);
     drop((journal, machine));
@@ -285,12 +286,12 @@ fn a_fetched_state_does_not_cover_up_that_the_journal_lost_its_end() {
     };
     store
         .journal
-        .submit(vec![write(1, (21..=25).map(records).collect())])
+        .append(vec![write(1, (21..=25).map(records).collect())])
         .expect("a short queue");
     await_write(&events, 1);
     store
         .machine
-        .apply(&entries, |_| false, |_, _| {})
+        .apply_entries(&entries, |_| false, |_, _| {})
         .expect("a healthy disk");
     store.machine.flusher().flush().expect("a healthy disk");
     drop(store);

@@ -4,7 +4,7 @@ use crate::common::directory::copy;
 use crate::common::*;
 use paxos::{Configurations, JournalEntry, Record, RecoveredState, Slot, Value};
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
-use storage::journal::{Identity, Journal, JournalError, JournalSettings, LoadError, OpenError, SubmitError};
+use storage::journal::{AppendError, Identity, Journal, JournalError, JournalSettings, LoadError, OpenError};
 
 #[test]
 fn written_entries_are_recovered() {
@@ -21,7 +21,7 @@ fn written_entries_are_recovered() {
         write(3, vec![learned, Record::Chosen(Slot(3))]),
         write(4, vec![voted(2, 6)]),
     ];
-    journal.submit(writes).expect("an empty queue");
+    journal.append(writes).expect("an empty queue");
     let released = await_write(&events, 4);
     assert_eq!(
         released,
@@ -85,7 +85,7 @@ fn the_last_configurations_are_recovered_when_their_slots_are_trimmed() {
         write(2, vec![Record::Configurations(known(7))]),
         write(3, votes.collect()),
     ];
-    journal.submit(writes).expect("an empty queue");
+    journal.append(writes).expect("an empty queue");
     await_write(&events, 3);
     drop(journal);
     let (journal, _events) = open(dir.path()).expect("an intact journal");
@@ -102,16 +102,16 @@ fn a_write_without_records_waits_for_those_before_it_and_costs_no_sync() {
     let registry = prometheus::Registry::new();
     let (hooks, events) = hooks();
     let journal =
-        Journal::open(dir.path(), &identity(), JournalSettings::default(), hooks, &registry).expect("a fresh journal");
+        Journal::start(dir.path(), &identity(), JournalSettings::default(), hooks, &registry).expect("a fresh journal");
     journal
-        .submit(vec![write(1, vec![voted(1, 1)])])
+        .append(vec![write(1, vec![voted(1, 1)])])
         .expect("an empty queue");
     await_write(&events, 1);
     // Compare only the log file, because the journal may change other files after it has reported a write.
     let log = || std::fs::read(log_file(dir.path())).expect("the log file");
     let before = log();
     for id in 2..10 {
-        journal.submit(vec![write(id, vec![])]).expect("a short queue");
+        journal.append(vec![write(id, vec![])]).expect("a short queue");
         assert_eq!(await_write(&events, id), vec![accepted(id)]);
     }
     assert_eq!(log(), before);
@@ -136,12 +136,12 @@ fn a_full_queue_gives_the_writes_back() {
     let mut id = 0;
     let refused = loop {
         id += 1;
-        match journal.submit(vec![write(id, vec![voted(id, 1)])]) {
+        match journal.append(vec![write(id, vec![voted(id, 1)])]) {
             Ok(()) => assert!(id < 1_000_000, "the queue has no bound"),
             Err(error) => break error,
         }
     };
-    let SubmitError::Full {
+    let AppendError::Full {
         writes,
         queued_writes: 2,
         queued_bytes,
@@ -153,7 +153,7 @@ fn a_full_queue_gives_the_writes_back() {
     assert!(queued_bytes > 200);
     await_write(&events, id - 1);
     assert_eq!(journal.queued_bytes(), 0);
-    journal.submit(writes).expect("an empty queue");
+    journal.append(writes).expect("an empty queue");
     await_write(&events, id);
 }
 
@@ -163,7 +163,7 @@ fn dropping_completes_queued_writes() {
     let (journal, events) = fresh(dir.path());
     for id in 1..=100 {
         journal
-            .submit(vec![write(id, vec![voted(id, 1)])])
+            .append(vec![write(id, vec![voted(id, 1)])])
             .expect("a short queue");
     }
     drop(journal);
@@ -178,16 +178,16 @@ fn the_first_failure_is_fatal() {
     let dir = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(dir.path());
     journal
-        .submit(vec![write(2, vec![voted(1, 1)])])
+        .append(vec![write(2, vec![voted(1, 1)])])
         .expect("an empty queue");
     await_write(&events, 2);
     // Violate A4 deliberately: the thread must exit, and report no later write.
     journal
-        .submit(vec![write(1, vec![voted(2, 1)]), write(3, vec![voted(3, 1)])])
+        .append(vec![write(1, vec![voted(2, 1)]), write(3, vec![voted(3, 1)])])
         .expect("an empty queue");
     assert_eq!(events.recv(), Ok(JournalEvent::Failed(JournalError::Panicked)));
-    let refused = journal.submit(vec![write(4, vec![voted(4, 1)])]);
-    assert_eq!(refused, Err(SubmitError::Failed(JournalError::Panicked)));
+    let refused = journal.append(vec![write(4, vec![voted(4, 1)])]);
+    assert_eq!(refused, Err(AppendError::Failed(JournalError::Panicked)));
     assert!(events.recv().is_err(), "nothing is reported afterwards");
     drop(journal);
     let (journal, _events) = open(dir.path()).expect("an intact journal");
@@ -200,7 +200,7 @@ fn chosen_values_are_loaded_and_a_gap_is_named() {
     let (journal, events) = fresh(dir.path());
     let slots = (1..=20).filter(|slot| *slot != 15);
     journal
-        .submit(vec![write(1, slots.map(|slot| voted(slot, 1)).collect())])
+        .append(vec![write(1, slots.map(|slot| voted(slot, 1)).collect())])
         .expect("an empty queue");
     await_write(&events, 1);
     let values = |slots: std::ops::RangeInclusive<u64>| slots.map(|slot| value(slot, 100)).collect::<Vec<Value>>();
@@ -232,13 +232,13 @@ fn trimmed_slots_are_gone_and_stay_gone() {
         id += 1;
         let mut records: Vec<Record> = (from..from + 500).map(|slot| voted(slot, 1)).collect();
         records.push(Record::Chosen(Slot(from + 499)));
-        journal.submit(vec![write(id, records)]).expect("a short queue");
+        journal.append(vec![write(id, records)]).expect("a short queue");
     }
     await_write(&events, id);
     journal.trim(Slot(9_000));
     journal.trim(Slot(30_000));
     journal
-        .submit(vec![write(id + 1, vec![Record::Promised(ballot(2))])])
+        .append(vec![write(id + 1, vec![Record::Promised(ballot(2))])])
         .expect("a short queue");
     await_write(&events, id + 1);
     drop(journal);
@@ -280,7 +280,7 @@ fn only_a_small_trim_is_deferred_when_writes_have_stopped() {
     let dir = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(dir.path());
     let records = (1..=16).map(vote).chain([Record::Chosen(Slot(16))]).collect();
-    journal.submit(vec![write(1, records)]).expect("an empty queue");
+    journal.append(vec![write(1, records)]).expect("an empty queue");
     await_write(&events, 1);
     assert_eq!([4, 5, 8].map(|slot| trim(&journal, slot)), [4, 4, 8]);
 
@@ -304,7 +304,7 @@ fn trimmed_entries_of_any_size_leave_the_disk() {
             };
             let mut records: Vec<Record> = (last - slots + 1..=last).map(vote).collect();
             records.push(Record::Chosen(Slot(last)));
-            journal.submit(vec![write(id, records)]).expect("a short queue");
+            journal.append(vec![write(id, records)]).expect("a short queue");
             await_write(&events, id);
             journal.trim(Slot(last));
         }
@@ -325,7 +325,7 @@ fn recovery_refuses_a_journal_with_a_hole_or_without_its_end() {
     let dir = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(dir.path());
     journal
-        .submit(vec![write(1, vec![voted(1, 1), voted(2, 1), voted(4, 1)])])
+        .append(vec![write(1, vec![voted(1, 1), voted(2, 1), voted(4, 1)])])
         .expect("an empty queue");
     await_write(&events, 1);
     assert_eq!(
@@ -343,7 +343,7 @@ fn recovery_refuses_a_journal_with_a_hole_or_without_its_end() {
     assert!(missing(4).contains("slot 3 is missing"), "{}", missing(4));
     assert!(missing(3).contains("slot 3 is missing"), "{}", missing(3));
     journal
-        .submit(vec![write(2, vec![voted(3, 1), Record::Chosen(Slot(4))])])
+        .append(vec![write(2, vec![voted(3, 1), Record::Chosen(Slot(4))])])
         .expect("an empty queue");
     await_write(&events, 2);
     assert_eq!(journal.recover(Slot(4)).expect("an intact journal").log, vec![]);
@@ -372,7 +372,7 @@ fn open_errors_name_their_cause() {
     };
     let (hooks, _events) = hooks();
     let settings = JournalSettings::default();
-    let refused = Journal::open(&path, &other, settings, hooks, &prometheus::Registry::new());
+    let refused = Journal::start(&path, &other, settings, hooks, &prometheus::Registry::new());
     let Err(OpenError::Foreign { differences, .. }) = refused else {
         panic!("another node's journal must be rejected")
     };
@@ -394,7 +394,7 @@ fn crashed(dir: &std::path::Path, writes: u64, acknowledged: bool) {
     for id in 1..=writes {
         mark = std::fs::read(original.path().join("SYNCED")).expect("the mark");
         journal
-            .submit(vec![write(id, vec![voted(id, 1)])])
+            .append(vec![write(id, vec![voted(id, 1)])])
             .expect("a short queue");
         await_write(&events, id);
     }
@@ -490,7 +490,7 @@ fn a_journal_in_format_1_is_upgraded_and_gets_a_synced_mark() {
         assert_eq!(journal.recover(Slot(0)).expect("an intact journal").log.len(), 20);
         assert!(dir.path().join("SYNCED").exists());
         journal
-            .submit(vec![write(1, vec![voted(20, 2)])])
+            .append(vec![write(1, vec![voted(20, 2)])])
             .expect("an empty queue");
         await_write(&events, 1);
     }
@@ -550,7 +550,7 @@ fn a_mark_that_is_damaged_or_another_nodes_is_refused() {
         std::fs::write(copied.path().join("SYNCED"), flipped).expect("a writable file");
         let (journal, events) = open(copied.path()).expect("the other cell is intact");
         journal
-            .submit(vec![write(1, vec![voted(21, 2)])])
+            .append(vec![write(1, vec![voted(21, 2)])])
             .expect("an empty queue");
         await_write(&events, 1);
         drop(journal);
@@ -606,7 +606,7 @@ fn missing_and_damaged_files_are_refused() {
                 ballot: ballot(1),
                 value: value(id, 16_000),
             };
-            journal.submit(vec![write(id, vec![vote])]).expect("a short queue");
+            journal.append(vec![write(id, vec![vote])]).expect("a short queue");
         }
         await_write(&events, 300);
     }
@@ -653,7 +653,7 @@ fn a_slow_disk_is_emulated() {
     let (journal, events) = open_with(dir.path(), settings).expect("a fresh journal");
     let begun = std::time::Instant::now();
     journal
-        .submit(vec![write(1, vec![voted(1, 1)])])
+        .append(vec![write(1, vec![voted(1, 1)])])
         .expect("an empty queue");
     await_write(&events, 1);
     assert!(begun.elapsed() >= delay, "nothing is durable before the delay");
@@ -665,7 +665,7 @@ fn the_applied_mark_counts_only_for_the_last_process_and_for_slots_that_are_ther
     let (journal, events) = fresh(dir.path());
     let process = journal.begin_process(1).expect("written");
     let votes = vec![voted(1, 4), voted(2, 4), voted(3, 4), voted(5, 4)];
-    journal.submit(vec![write(1, votes)]).expect("an empty queue");
+    journal.append(vec![write(1, votes)]).expect("an empty queue");
     await_write(&events, 1);
     let recalled = || {
         let mut recovered = journal.recover(Slot(0)).expect("an intact journal");

@@ -43,7 +43,7 @@ impl BudgetedStore {
     fn create(dir: &Path, budget: &MemoryBudget) -> BudgetedStore {
         Store::create(dir, &identity()).expect("an empty directory");
         let ((hooks, events), settings) = (hooks(), StoreSettings::default());
-        let store = Store::open_with_budget(dir, &identity(), settings, hooks, &Registry::new(), Some(budget));
+        let store = Store::start_with_budget(dir, &identity(), settings, hooks, &Registry::new(), Some(budget));
         let store = store.expect("a fresh store");
         BudgetedStore { store, events }
     }
@@ -57,13 +57,13 @@ impl BudgetedStore {
         };
         let records = slots.map(learned).chain([Record::Chosen(Slot(last))]).collect();
         let journal = &self.store.journal;
-        journal.submit(vec![write(last, records)]).expect("a short queue");
+        journal.append(vec![write(last, records)]).expect("a short queue");
         await_write(&self.events, last);
     }
 
     fn apply(&mut self, slots: RangeInclusive<u64>) {
         let entries: Vec<_> = slots.map(|slot| entry_of(slot, key(slot), value(slot))).collect();
-        let applied = self.store.machine.apply(&entries, |_| false, |_, _| {});
+        let applied = self.store.machine.apply_entries(&entries, |_| false, |_, _| {});
         applied.expect("a healthy disk");
     }
 

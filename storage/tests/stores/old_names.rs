@@ -139,3 +139,52 @@ fn old_names_work_with_variants_fields_and_traits() {
         Ok(None)
     );
 }
+
+#[test]
+fn the_old_decoders_and_replies_behave_as_released() {
+    use storage::machine::{
+        Command, CommandDecodeError, GoalCommand, HASH_COMMAND, PolicyCommand, Reply, StateMachine,
+    };
+    let policy = PolicyCommand::RequireClientCa.encode();
+    assert_eq!(PolicyCommand::decode(&policy), Some(PolicyCommand::RequireClientCa));
+    assert_eq!(GoalCommand::decode(&policy), None);
+    assert_eq!(Command::decode(&policy), Err(CommandDecodeError::Malformed));
+    let commands = [(1, policy), (2, HASH_COMMAND.into())].map(|(sequence, payload)| {
+        let (origin, boot) = (quorum::NodeId(1), 1);
+        let id = paxos::CommandId { origin, boot, sequence };
+        paxos::Command { id, payload }
+    });
+    let entry = paxos::Entry {
+        slot: paxos::Slot(1),
+        value: paxos::Value::Commands(paxos::Batch::pack(&commands)),
+    };
+    let mut machine = StateMachine::open(storage::tables::MemoryTables::new(), 0).unwrap();
+    let mut replies = Vec::new();
+    machine
+        .apply([&entry], |_| true, |_, applied| replies.push(applied.result.unwrap()))
+        .unwrap();
+    assert_eq!(replies, [Reply::Leave { changed: true }, Reply::Keyspace(None)]);
+    assert!(PolicyCommand::took_effect(&replies[0]));
+}
+
+#[test]
+fn the_old_journal_interface_releases_the_messages_of_a_write() {
+    use storage::journal::{Journal, JournalHooks};
+
+    use crate::common::{identity, voted, write};
+    let dir = tempfile::tempdir().unwrap();
+    let (sender, released) = std::sync::mpsc::sync_channel(1);
+    let hooks = JournalHooks {
+        release: Box::new(move |envelopes| sender.send(envelopes).unwrap()),
+        persisted: Box::new(drop),
+        failed: Box::new(drop),
+    };
+    Journal::create(dir.path(), &identity()).unwrap();
+    let journal = Journal::open(dir.path(), &identity(), Default::default(), hooks, &Default::default()).unwrap();
+    let write = paxos::Write::from(write(1, vec![voted(1, 1)]));
+    journal.submit(vec![write.clone()]).unwrap();
+    assert_eq!(
+        released.recv_timeout(std::time::Duration::from_secs(60)),
+        Ok(write.then)
+    );
+}

@@ -28,7 +28,7 @@ fn written(dir: &Path) -> (usize, Vec<u8>) {
     let (journal, events) = fresh(original.path());
     for id in 1..=5 {
         journal
-            .submit(vec![write(id, vec![voted(id, 2)])])
+            .append(vec![write(id, vec![voted(id, 2)])])
             .expect("a short queue");
         await_write(&events, id);
     }
@@ -36,7 +36,7 @@ fn written(dir: &Path) -> (usize, Vec<u8>) {
     without_zeros(dir);
     let begin = fs::read(log_file(dir)).expect("the log file").len();
     let mark = fs::read(original.path().join("SYNCED")).expect("the mark");
-    journal.submit(vec![write(6, vec![large(6)])]).expect("a short queue");
+    journal.append(vec![write(6, vec![large(6)])]).expect("a short queue");
     await_write(&events, 6);
     copy(original.path(), dir);
     without_zeros(dir);
@@ -95,12 +95,12 @@ fn whichever_pages_the_disk_has_every_synced_write_is_there() {
         let (journal, events) = open(&dir).expect("a fresh journal");
         for id in 1..=3 {
             journal
-                .submit(vec![write(id, vec![voted(id, 2)])])
+                .append(vec![write(id, vec![voted(id, 2)])])
                 .expect("a short queue");
             await_write(&events, id);
         }
         disk.order("fail sync .log 0 * 5");
-        journal.submit(vec![write(4, vec![large(4)])]).expect("a short queue");
+        journal.append(vec![write(4, vec![large(4)])]).expect("a short queue");
         assert!(matches!(events.recv(), Ok(JournalEvent::Failed(_))), "the sync failed");
         drop(journal);
         disk.order("heal");

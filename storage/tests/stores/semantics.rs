@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use paxos::{Batch, Command as Logged, CommandId, Entry, Slot, Value};
 use quorum::NodeId;
+use storage::machine::reply::{CommandResult, Reply};
 use storage::machine::*;
 use storage::tables::MemoryTables;
 
@@ -27,7 +28,7 @@ impl TestStore {
         let value = Value::Commands(Batch::pack(&[Logged { id, payload }]));
         let mut answer = None;
         self.machine
-            .apply(
+            .apply_entries(
                 &[Entry {
                     slot: Slot(self.slot),
                     value,
@@ -444,7 +445,7 @@ fn a_malformed_command_fails_alone_and_a_newer_one_stops_the_node() {
     for _ in 0..2 {
         let refused = store
             .machine
-            .apply([&entry], |_| true, |_, _| panic!("it has no answer"));
+            .apply_entries([&entry], |_| true, |_, _| panic!("it has no answer"));
         assert!(
             matches!(refused, Err(ApplyError::Newer { slot: Slot(3), .. })),
             "{refused:?}"

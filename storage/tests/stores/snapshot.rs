@@ -54,7 +54,7 @@ fn machine(changes: &[(u8, usize)], batch: usize, local: &[u8]) -> StateMachine<
     let mut machine = StateMachine::open(tables, 1 << 10).expect("empty tables");
     let entries: Vec<Entry> = (1..).zip(changes).map(|(slot, change)| entry(slot, *change)).collect();
     for entries in entries.chunks(batch) {
-        machine.apply(entries, |_| false, |_, _| {}).expect("memory");
+        machine.apply_entries(entries, |_| false, |_, _| {}).expect("memory");
     }
     machine
 }
@@ -147,7 +147,7 @@ proptest! {
         let mut machine = machine;
         let more = entry(changes.len() as u64 + 1, (3, 5));
         for machine in [&mut copy, &mut machine] {
-            machine.apply([&more], |_| false, |_, _| {}).expect("memory");
+            machine.apply_entries([&more], |_| false, |_, _| {}).expect("memory");
         }
         prop_assert_eq!(copy.progress(), machine.progress());
         prop_assert_eq!(state(copy.tables()), state(machine.tables()));
@@ -168,7 +168,7 @@ proptest! {
         let mut again = source(&machine, 200);
         // Writes after the snapshot was taken do not appear in it.
         let more = entry(changes.len() as u64 + 1, (1, 30));
-        machine.apply([&more], |_| false, |_, _| {}).expect("memory");
+        machine.apply_entries([&more], |_| false, |_, _| {}).expect("memory");
         for number in wanted {
             let chunk = again.chunk(number).expect("memory");
             prop_assert_eq!(chunk.as_ref(), whole.get(number as usize));
@@ -331,12 +331,12 @@ fn a_command_that_is_chosen_again_after_a_snapshot_has_no_effect() {
         let before = machine.progress();
         let mut told = Vec::new();
         machine
-            .apply([&again], |_| true, |_, applied| told.push(applied.result))
+            .apply_entries([&again], |_| true, |_, applied| told.push(applied.result))
             .expect("memory");
         assert_eq!(told, [Err(KvError::TooLate)]);
         assert_eq!(machine.progress().revision, before.revision);
         machine
-            .apply([&entry(5, (2, 5))], |_| false, |_, _| {})
+            .apply_entries([&entry(5, (2, 5))], |_| false, |_, _| {})
             .expect("memory");
         assert!(
             machine.progress().revision > before.revision,

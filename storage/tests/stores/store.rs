@@ -29,7 +29,7 @@ fn replay(store: &mut Store) -> ApplyProgress {
         .collect();
     store
         .machine
-        .apply(&entries, |_| false, |_, _| {})
+        .apply_entries(&entries, |_| false, |_, _| {})
         .expect("a healthy disk");
     store.machine.progress()
 }

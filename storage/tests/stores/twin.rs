@@ -6,6 +6,7 @@ use bytes::Bytes;
 use paxos::{Batch, Command as Logged, CommandId, Entry, Slot, Value};
 use proptest::prelude::*;
 use quorum::NodeId;
+use storage::machine::reply::CommandResult;
 use storage::machine::*;
 use storage::tables::{MemoryTables, RocksTables, StateSettings, Tables};
 
@@ -224,7 +225,7 @@ fn apply<T: Tables>(machine: &mut StateMachine<T>, entries: &[Entry], step: usiz
     };
     for some in entries.chunks(step) {
         machine
-            .apply(some, |_| true, |id, applied| answers.push((id.sequence, applied)))
+            .apply_entries(some, |_| true, |id, applied| answers.push((id.sequence, applied)))
             .expect("a healthy disk");
         collector.step(stride).expect("a healthy disk");
     }
@@ -300,7 +301,7 @@ proptest! {
         prop_assert_eq!(check(sane, &commands, &entries, entries.len().max(1), &queries)?, progress);
         // Applying without replies skips some work, but must produce the same state.
         let mut silent = StateMachine::open(MemoryTables::new(), HEAD_CACHE_BYTES).expect("empty tables");
-        silent.apply(&entries, |_| false, |_, _| unreachable!("no answer is wanted")).expect("a healthy disk");
+        silent.apply_entries(&entries, |_| false, |_, _| unreachable!("no answer is wanted")).expect("a healthy disk");
         prop_assert_eq!(silent.progress(), progress);
     }
 }

@@ -4,9 +4,10 @@ use std::collections::HashMap;
 use std::mem::discriminant;
 
 use bytes::Bytes;
-use paxos::{Envelope, Message, Value};
+use paxos::Value;
+use paxos::wire::{Envelope, Message};
 use stage::{Cluster, Step};
-use storage::machine::{Command, Compare, CompareResult, CompareTarget, DeleteRange, Op, Put, Range, Txn};
+use storage::machine::{Command, Compare, CompareResult, CompareTarget, DeleteRange, LogCommand, Op, Put, Range, Txn};
 
 /// Messages of the same kind and length are similar, so only this many of them become seeds.
 const SEEDS_PER_SHAPE: usize = 2;
@@ -40,8 +41,8 @@ pub fn run(input: &[u8]) {
 }
 
 fn check_command(payload: &Bytes) {
-    if let Ok(command) = Command::decode(payload) {
-        assert_eq!(Command::decode(&command.encode()), Ok(command));
+    if let Ok(command) = LogCommand::decode(payload) {
+        assert_eq!(LogCommand::decode(&command.encode()), Ok(command));
     }
 }
 

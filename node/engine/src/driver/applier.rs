@@ -8,7 +8,8 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 
 use base::reserved_thread::ReservedThread;
-use paxos::{Entry, Input, MemberId, RequestId, Time};
+use paxos::effect::Input;
+use paxos::{Entry, MemberId, RequestId, Time};
 use storage::journal::AppliedMark;
 use storage::machine::{ApplyError, KvError, StateMachine};
 use storage::tables::Tables;
@@ -150,7 +151,7 @@ impl<T: Tables> ApplierThread<T> {
             let _ = self.mark.as_mut().map(|mark| mark.raise(last));
             let (node, boot, waiters) = (self.me.node, self.boot, &self.waiters);
             let mut late = Vec::new();
-            let applied = self.machine.apply(
+            let applied = self.machine.apply_entries(
                 &batch,
                 |id| id.origin == node && id.boot == boot,
                 |id, applied| match (RequestId(id.sequence), &applied.result) {
@@ -188,7 +189,8 @@ mod tests {
     use prometheus::Registry;
     use quorum::{Incarnation, NodeId};
     use status::NodeStatus;
-    use storage::machine::{Command, CommandResult, Put};
+    use storage::machine::reply::CommandResult;
+    use storage::machine::{Command, Put};
     use storage::tables::MemoryTables;
 
     use super::*;

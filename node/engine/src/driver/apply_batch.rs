@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use paxos::{Entry, Time, Value};
-use storage::machine::Command;
+use storage::machine::{Command, LogCommand};
 
 /// The shortest time between two batches, and so the longest delay of an entry.
 const INTERVAL: Duration = Duration::from_millis(5);
@@ -70,8 +70,10 @@ fn writes_only_keys(entry: &Entry) -> bool {
     };
     batch.iter().all(|command| {
         matches!(
-            Command::decode(&command.payload),
-            Ok(Command::Put(_) | Command::DeleteRange(_) | Command::Txn(_))
+            LogCommand::decode(&command.payload),
+            Ok(LogCommand::Store(
+                Command::Put(_) | Command::DeleteRange(_) | Command::Txn(_)
+            ))
         )
     })
 }

@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use paxos::{Ballot, Envelope, MemberId, Message, Time, Value};
+use paxos::wire::{Envelope, Message};
+use paxos::{Ballot, MemberId, Time, Value};
 use quorum::NodeId;
 
 /// The longest delay of a `Commit`.

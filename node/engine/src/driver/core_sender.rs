@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use paxos::Input;
+use paxos::effect::Input;
 use tokio::sync::mpsc;
 
 /// A sender to the current core. All clones send to the same core.

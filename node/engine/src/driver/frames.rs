@@ -3,7 +3,8 @@
 use std::fmt;
 
 use bytes::Bytes;
-use paxos::{CodecError, Envelope};
+use paxos::CodecError;
+use paxos::wire::Envelope;
 use quorum::NodeId;
 
 /// The reason why a frame is not a valid message from the peer that sent it.

@@ -42,10 +42,11 @@ use std::time::Duration;
 use control::leadership::min_successor_reluctance;
 use control::vote_check::VoteChecks;
 use futures_util::StreamExt;
-use paxos::{DiskSpace, Input, Outcome, Output, PeerPath, RejectionReason, Replica, Slot, Time, Write};
+use paxos::effect::{Input, Output, Write};
+use paxos::{DiskSpace, Outcome, PeerPath, RejectionReason, Replica, Slot, Time};
 use quorum::NodeId;
 use status::{DiskStatus, Role};
-use storage::journal::{Journal, SubmitError};
+use storage::journal::{AppendError, Journal};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
@@ -170,7 +171,7 @@ pub enum DriverError {
     ApplierStopped,
     /// The journal did not accept a write.
     #[error(transparent)]
-    Journal(#[from] SubmitError),
+    Journal(#[from] AppendError),
 }
 
 /// The result of [`Driver::run`].
@@ -296,11 +297,11 @@ impl Driver {
                 if let Input::SnapshotRefused { snapshot } = input
                     && self.snapshots.lacks_space()
                 {
-                    self.replica.postpone_snapshot(snapshot);
+                    self.replica.handle_input(now, Input::PostponeSnapshot(snapshot));
                 }
-                self.replica.step(now, input);
+                self.replica.handle_input(now, input);
             }
-            self.update_pause(self.disk_on_reserve());
+            self.update_pause(now, self.disk_on_reserve());
             for inbound in frames.drain(..) {
                 self.receive(now, inbound);
             }
@@ -312,13 +313,13 @@ impl Driver {
                 .drain(..)
                 .filter(|request| !self.waiters.is_cancelled_write(request))
             {
-                self.replica.step(now, request);
+                self.replica.handle_input(now, request);
             }
             if self.vote_checks.deadline().is_some_and(|deadline| deadline <= now) {
                 self.answer_vote_checks(now);
             }
             if self.replica.deadline().0 <= now {
-                self.replica.step(now, Input::Tick);
+                self.replica.handle_input(now, Input::Tick);
             }
             if let Some(slot) = self.drain_outputs()? {
                 return Ok(ExitReason::Install(slot));
@@ -341,7 +342,7 @@ impl Driver {
             && let Some(input) = self.internal_inputs.recv().await
         {
             if matches!(input, Input::Applied(_)) {
-                self.replica.step(self.clock.now(), input);
+                self.replica.handle_input(self.clock.now(), input);
             }
         }
         self.publish();
@@ -350,7 +351,13 @@ impl Driver {
     fn report_closed_port(&mut self, now: Time, peer: NodeId) {
         let members = self.replica.configuration().members();
         let min_reluctance = min_successor_reluctance(peer, members, &self.publisher.status.borrow().home);
-        self.replica.on_port_closed_with(now, peer, min_reluctance);
+        self.replica.handle_input(
+            now,
+            Input::PortClosed {
+                node: peer,
+                min_reluctance,
+            },
+        );
     }
 
     /// Returns when the driver must wake up even if no input arrives.
@@ -379,9 +386,9 @@ impl Driver {
     }
 
     /// Pauses the core while it could exceed its half of the reserve on `full_disk`. Returns whether it is paused.
-    fn update_pause(&mut self, full_disk: Option<DiskStatus>) -> bool {
+    fn update_pause(&mut self, now: Time, full_disk: Option<DiskStatus>) -> bool {
         let is_paused = full_disk.is_some_and(|disk| self.reserve_usage.must_pause(disk));
-        self.replica.pause_values(is_paused);
+        self.replica.handle_input(now, Input::PauseValues(is_paused));
         is_paused
     }
 
@@ -394,11 +401,11 @@ impl Driver {
             match frames::decode(inbound.from, frame) {
                 Ok(envelope) if !self.publisher.comparison.admit(&envelope) => {}
                 Ok(envelope) => {
-                    if full_disk.is_some() && !self.update_pause(full_disk) {
+                    if full_disk.is_some() && !self.update_pause(now, full_disk) {
                         self.reserve_usage.record_message(&envelope.message);
                     }
                     self.commit_notices.record_received(now, &envelope);
-                    self.replica.step(now, Input::Receive(envelope));
+                    self.replica.handle_input(now, Input::Receive(envelope));
                 }
                 Err(garbage) => {
                     self.metrics.count_invalid_frame();
@@ -414,7 +421,7 @@ impl Driver {
         let (now, me) = (self.clock.now(), self.publisher.settings.node);
         let mut install = None;
         let mut writes: Vec<Write> = Vec::new();
-        while let Some(output) = self.replica.next_output() {
+        while let Some(output) = self.replica.poll_output() {
             match output {
                 Output::Write(write) => writes.push(write),
                 Output::Send(envelope) => self
@@ -453,13 +460,14 @@ impl Driver {
                 }
                 Output::Trim(slot) => self.trim_journal(slot),
                 Output::Event(event) => self.report_event(event),
+                other => unreachable!("the driver must perform every output: {other:?}"),
             }
         }
         let on_reserve = self.disk_on_reserve().map_or(&[][..], |_| &writes);
         self.reserve_usage.record_writes(on_reserve);
         if let Some(first) = writes.first() {
             self.step_timer.begin_write(first.id);
-            self.journal.submit(writes)?;
+            self.journal.append(writes)?;
         }
         self.release_delayed(now)?;
         Ok(install)
@@ -507,14 +515,14 @@ impl Driver {
         for node in nodes.iter().copied() {
             // E14: the connection to a failed peer stays open until its idle timeout.
             if self.transport.link_state(node) == transport::LinkState::Down || !self.transport.reaches(node, log) {
-                self.replica.on_path_down(now, node);
+                self.replica.handle_input(now, Input::PathDown(node));
             } else if let Some(round_trip) = self.transport.round_trip(node) {
                 let relays = self
                     .transport
                     .wire_version(node)
                     .is_some_and(|version| version >= RELAYS_SINCE);
                 let path = PeerPath { round_trip, relays };
-                self.replica.step(now, Input::Path { node, path });
+                self.replica.handle_input(now, Input::Path { node, path });
             }
         }
         let settings = &self.publisher.settings;
@@ -523,7 +531,7 @@ impl Driver {
         }
         self.report_losses();
         self.peers.sync_with_core(&self.replica, &self.transport);
-        self.replica.on_logged_term(now, self.leases.term());
+        self.replica.handle_input(now, Input::LoggedTerm(self.leases.term()));
         self.update_log_retention();
         let (core, disk) = (self.replica.status(), *self.publisher.space.borrow());
         self.memory.record_log(core.log_bytes);
@@ -535,7 +543,7 @@ impl Driver {
     fn report_cancellations(&mut self) {
         let cancelled = self.waiters.take_cancelled();
         if !cancelled.is_empty() {
-            self.replica.cancel(self.clock.now(), &cancelled);
+            self.replica.handle_input(self.clock.now(), Input::Cancel(cancelled));
         }
     }
 
@@ -544,7 +552,8 @@ impl Driver {
         self.report_cancellations();
         let nodes = self.replica.configuration().members().iter().map(|member| member.node);
         for node in self.loss_counts.take_changed(&self.transport, nodes) {
-            self.replica.step(self.clock.now(), Input::Broken { node });
+            self.replica
+                .handle_input(self.clock.now(), Input::MessagesLost { node });
         }
     }
 

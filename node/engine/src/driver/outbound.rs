@@ -1,6 +1,8 @@
 //! Sends messages to peers, from the driver and from the journal's thread.
 
-use paxos::{EncodedChunks, Envelope, Input, MemberId, MessagePriority};
+use paxos::effect::Input;
+use paxos::wire::Envelope;
+use paxos::{EncodedChunks, MemberId, MessagePriority};
 use transport::frames::{Frame, FrameScope};
 use transport::wire::VERSIONS;
 use transport::{TrafficClass, Transport};
@@ -22,7 +24,7 @@ impl MessageSender {
 
     /// Sends one message. If the transport's queue is full, the message is dropped and counted; the protocol repeats it if necessary.
     pub fn send(&self, envelope: &Envelope) {
-        let class = match envelope.message.urgency() {
+        let class = match envelope.message.priority() {
             MessagePriority::Control => TrafficClass::Control,
             MessagePriority::Replication => TrafficClass::Replication,
             MessagePriority::Bulk => TrafficClass::Bulk,

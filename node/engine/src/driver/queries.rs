@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use control::vote_check::LeaderView;
-use paxos::{Input, LeaderQuery, Time};
+use paxos::effect::Input;
+use paxos::{LeaderQuery, Time};
 use quorum::NodeId;
 use status::Abstention;
 
@@ -29,7 +30,8 @@ impl Driver {
             })
         };
         if let Some(answer) = about_leases.or_else(about_ca).or_else(about_backup) {
-            self.replica.step(self.clock.now(), Input::Told { inquirer, answer });
+            self.replica
+                .handle_input(self.clock.now(), Input::QueryResponse { inquirer, answer });
         } else if let Some(members) = decode_vote_check(&question.text) {
             self.vote_checks.accept(question, members, self.replica.status().chosen);
         }
@@ -39,7 +41,7 @@ impl Driver {
     pub(super) fn answer_vote_checks(&mut self, now: Time) {
         // Advance the core's clock first, because the core computes how long a member has been silent from the time of
         // its last input.
-        self.replica.step(now, Input::Tick);
+        self.replica.handle_input(now, Input::Tick);
         let (core, published) = (self.replica.status(), self.publisher.status.borrow().clone());
         let log = self.publisher.settings.cluster_id().0;
         let is_connected = |node: NodeId| node.0 == published.node || self.transport.reaches(node, log);
@@ -60,7 +62,8 @@ impl Driver {
         };
         for (inquirer, lags) in self.vote_checks.poll(&view) {
             let answer = serde_json::to_vec(&lags).expect("numbers are JSON").into();
-            self.replica.step(now, Input::Told { inquirer, answer });
+            self.replica
+                .handle_input(now, Input::QueryResponse { inquirer, answer });
         }
     }
 }

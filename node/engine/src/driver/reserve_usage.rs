@@ -8,7 +8,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use paxos::{Message, Record, Slot, Value, Write};
+use paxos::effect::Write;
+use paxos::wire::Message;
+use paxos::{Record, Slot, Value};
 use status::DiskStatus;
 use tracing::warn;
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base::space::has_enough_space;
 use paxos::Slot;
+use paxos::effect::Input;
 use status::DiskStatus;
 use tracing::warn;
 
@@ -19,7 +20,7 @@ const MIN_RETENTION_BYTES: u64 = 16 << 20;
 impl Driver {
     /// Tells the core which slots the archiver still needs, and how much it may keep for other members.
     pub(super) fn update_log_retention(&mut self) {
-        let backup = &self.publisher.backup;
+        let (now, backup) = (self.clock.now(), &self.publisher.backup);
         let disk = *self.publisher.space.borrow();
         let interval = self.publisher.settings.backup.interval;
         let is_affordable = || can_retain(disk, backup.status().map_or(0.0, |status| status.lag_seconds), interval);
@@ -30,10 +31,10 @@ impl Driver {
         let after = backup
             .retained_after()
             .filter(|after| is_affordable() || is_small(*after));
-        self.replica.retain_log_after(after);
+        self.replica.handle_input(now, Input::RetainLogAfter(after));
         let limit = peer_retention_limit(disk, || self.publisher.reader.live_size());
         self.warn_of_retention_limit(limit);
-        self.replica.limit_peer_retention(limit);
+        self.replica.handle_input(now, Input::LimitPeerRetention(limit));
     }
 
     /// Trims the journal up to `to`. A nearly full disk may get no further writes, so it does not wait for a larger trim.

@@ -277,7 +277,7 @@ pub(super) fn supports_vote_reports(transport: &Transport, peer: NodeId) -> bool
 
 #[cfg(test)]
 mod tests {
-    use paxos::Envelope;
+    use paxos::wire::Envelope;
 
     use super::*;
 

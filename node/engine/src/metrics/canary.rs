@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use prometheus::{Histogram, IntCounter, Registry};
-use storage::machine::CommandResult;
+use storage::machine::reply::CommandResult;
 
 use super::{GEO_BUCKETS, counters, registered};
 use crate::requests::RequestError;
@@ -59,7 +59,8 @@ impl CanaryMetrics {
 #[cfg(test)]
 mod tests {
     use paxos::RejectionReason;
-    use storage::machine::{PutReply, Reply, Revision};
+    use storage::machine::reply::Reply;
+    use storage::machine::{PutReply, Revision};
 
     use super::*;
 

@@ -32,9 +32,11 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use paxos::{Input, Outcome, RejectionReason, RequestId, RiskWaivers, Slot, Time, UnknownOutcome};
+use paxos::effect::Input;
+use paxos::{Outcome, RejectionReason, RequestId, RiskWaivers, Slot, Time, UnknownOutcome};
 use quorum::{Configuration, Epoch};
-use storage::machine::{CommandResult, DeferredReads};
+use storage::machine::DeferredReads;
+use storage::machine::reply::CommandResult;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -375,7 +377,8 @@ async fn wait<R: CoreRequest>(mut waiter: PendingRequest, until: RequestDeadline
 
 #[cfg(test)]
 mod tests {
-    use storage::machine::{PutReply, Reply, Revision};
+    use storage::machine::reply::Reply;
+    use storage::machine::{PutReply, Revision};
 
     use super::*;
 

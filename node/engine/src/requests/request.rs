@@ -1,9 +1,11 @@
 //! The kinds of requests to the core, each with its response type.
 
 use bytes::Bytes;
-use paxos::{Input, Outcome, RequestId, RiskWaivers, Slot, Time, TransferRejection};
+use paxos::effect::Input;
+use paxos::{Outcome, RequestId, RiskWaivers, Slot, Time, TransferRejection};
 use quorum::{Configuration, NodeId};
-use storage::machine::{CommandResult, DeferredReads};
+use storage::machine::DeferredReads;
+use storage::machine::reply::CommandResult;
 
 use super::{ConfigChange, CoreResponse, SequenceNumbers};
 
@@ -76,7 +78,7 @@ impl CoreRequest for LeaderQuery {
 
     fn input(self, id: RequestId, deadline: Time) -> Input {
         let question = self.0;
-        Input::Ask { id, question, deadline }
+        Input::Query { id, question, deadline }
     }
 
     fn read(answer: CoreResponse) -> Result<Bytes, CoreResponse> {
@@ -120,7 +122,7 @@ impl CoreRequest for TransferRequest {
     type Answer = Result<NodeId, TransferRejection>;
 
     fn input(self, id: RequestId, _deadline: Time) -> Input {
-        Input::HandOver { id, to: self.0 }
+        Input::TransferLeadership { id, to: self.0 }
     }
 
     fn read(answer: CoreResponse) -> Result<Self::Answer, CoreResponse> {

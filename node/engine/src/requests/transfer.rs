@@ -49,7 +49,8 @@ impl RequestHandle {
 #[cfg(test)]
 mod tests {
     use base::clock::Clock;
-    use paxos::{Input, Outcome};
+    use paxos::Outcome;
+    use paxos::effect::Input;
     use status::NodeStatus;
 
     use super::*;
@@ -67,7 +68,7 @@ mod tests {
         };
         let (two, three) = (request_transfer(2), request_transfer(3));
         for _ in 0..2 {
-            let Some(Input::HandOver { id, to: Some(to) }) = inbox.inputs.recv().await else {
+            let Some(Input::TransferLeadership { id, to: Some(to) }) = inbox.inputs.recv().await else {
                 panic!("expected a transfer request")
             };
             let outcome = match to {

@@ -4,8 +4,10 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use paxos::{CommandId, Input, Outcome, RequestId};
-use storage::machine::{CommandResult, DeferredReads, ReadDelegate};
+use paxos::effect::Input;
+use paxos::{CommandId, Outcome, RequestId};
+use storage::machine::reply::CommandResult;
+use storage::machine::{DeferredReads, ReadDelegate};
 use tokio::sync::{Notify, oneshot};
 
 /// The response to a waiting request.

@@ -57,7 +57,7 @@ impl DelayReport {
 
 #[cfg(test)]
 mod tests {
-    use paxos::Envelope;
+    use paxos::wire::Envelope;
 
     use super::*;
 

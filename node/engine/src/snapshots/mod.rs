@@ -25,7 +25,8 @@ use std::sync::Arc;
 
 use base::rate_limit::RateLimit;
 use bytes::Bytes;
-use paxos::{Input, MemberId, Slot, SnapshotAbortReason, SnapshotId};
+use paxos::effect::Input;
+use paxos::{MemberId, Slot, SnapshotAbortReason, SnapshotId};
 use quorum::NodeId;
 use storage::journal::Identity;
 use storage::machine::Reader;
@@ -98,7 +99,7 @@ impl SnapshotManager {
         }
     }
 
-    /// Executes [`paxos::Output::ReadSnapshot`]. Like the following methods, it must be called within the tokio
+    /// Executes [`paxos::effect::Output::ReadSnapshot`]. Like the following methods, it must be called within the tokio
     /// runtime.
     pub fn read(&mut self, peer: MemberId, snapshot: Option<SnapshotId>, from: u64, count: u64) {
         // C14: this also ends a transfer that has begun.
@@ -108,7 +109,7 @@ impl SnapshotManager {
         }
     }
 
-    /// Executes [`paxos::Output::StageSnapshot`].
+    /// Executes [`paxos::effect::Output::StageSnapshot`].
     pub fn stage(&mut self, snapshot: SnapshotId, number: u64, last: bool, payload: Bytes) {
         if !self.sink.stage(snapshot, number, last, payload) {
             self.send_to_core(Input::SnapshotRefused { snapshot });

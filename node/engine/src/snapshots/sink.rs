@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use base::space::{DiskReserve, NoSpaceError};
 use bytes::Bytes;
-use paxos::{ClusterId, Input, SnapshotId};
+use paxos::effect::Input;
+use paxos::{ClusterId, SnapshotId};
 use storage::journal::Identity;
 use storage::machine::Reader;
 use storage::memory::MemoryBudget;

@@ -8,7 +8,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use base::rate_limit::RateLimit;
-use paxos::{Input, MemberId, SnapshotId};
+use paxos::effect::Input;
+use paxos::{MemberId, SnapshotId};
 use storage::machine::Reader;
 use storage::snapshot::{CHUNK_BYTES, ChunkSlicer, SnapshotOrigin, SnapshotSource};
 use storage::tables::{RocksTables, Tables, TablesError};

@@ -19,7 +19,8 @@ use engine::memory::LogMemory;
 use engine::requests::{PendingRequests, RequestInbox};
 use engine::slow_requests::StepTimer;
 use engine::snapshots::{SnapshotContext, SnapshotManager, SnapshotProgress};
-use paxos::{DiskSpace, Input, RecoveredState, Replica};
+use paxos::effect::Input;
+use paxos::{DiskSpace, RecoveredState, Replica};
 use quorum::NodeId;
 use status::{NodeStatus, Role};
 use storage::Store;
@@ -302,11 +303,12 @@ fn create_core(
         // first step restores the reluctance.
         options.reluctance = options.reluctance.min(1);
     }
-    let mut replica = Replica::new(options, recovered, options::random_u64(), log.node.clock.now());
-    replica.restore_log_sizes(log.journal.take_recovered_sizes());
-    replica.assume_earlier_lease(lease_record.longest);
+    let now = log.node.clock.now();
+    let mut replica = Replica::new(options, recovered, options::random_u64(), now);
+    replica.handle_input(now, Input::LogSizes(log.journal.take_recovered_sizes()));
+    replica.handle_input(now, Input::EarlierLease(lease_record.longest));
     if let Some(parts) = clock_difference {
-        replica.assume_clock_difference(parts);
+        replica.handle_input(now, Input::ClockDifference(parts));
     }
     replica
 }
@@ -419,7 +421,7 @@ fn tasks(log: &OpenLog, reader: Reader<RocksTables>, applied: Arc<Notify>, core:
 async fn forward_maintenance(mut on_leave: watch::Receiver<BTreeSet<NodeId>>, core: mpsc::Sender<Input>) {
     loop {
         let nodes = on_leave.borrow_and_update().iter().copied().collect();
-        if core.send(Input::OnLeave(nodes)).await.is_err() || on_leave.changed().await.is_err() {
+        if core.send(Input::Maintenance(nodes)).await.is_err() || on_leave.changed().await.is_err() {
             return;
         }
     }

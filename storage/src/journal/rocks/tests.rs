@@ -4,7 +4,7 @@ use paxos::{Batch, Command, CommandId, Value};
 use quorum::{Incarnation, NodeId};
 
 use super::*;
-use crate::journal::{JournalHooks, JournalMetrics, WriteQueue, writer};
+use crate::journal::{JournalMetrics, WriteQueue, WriterHooks, writer};
 
 fn fresh_engine(dir: &Path) -> RocksEngine {
     let identity = Identity {
@@ -58,7 +58,7 @@ fn a_trim_during_a_flush_frees_the_disk_without_further_writes() {
     let engine = Arc::new(fresh_engine(dir.path()));
     append(&engine, 1..=40_000, 1 << 10);
     let queue = Arc::new(WriteQueue::new(1, 1));
-    let hooks = JournalHooks {
+    let hooks = WriterHooks {
         release: Box::new(|_| {}),
         persisted: Box::new(|_| {}),
         failed: Box::new(|error| panic!("{error}")),

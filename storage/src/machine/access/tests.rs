@@ -3,10 +3,9 @@ use quorum::Epoch;
 
 use super::super::mutant::assert_killed;
 use super::super::testing::{apply, apply_payload, reopened};
-use super::super::{
-    BootstrapOptions, Command, CommandDecodeError, KeyspaceChange, RollbackCommand, RollbackStep, StateRow,
-};
+use super::super::{BootstrapOptions, Command, KeyspaceChange, RollbackCommand, RollbackStep, StateRow};
 use super::*;
+use crate::machine::LogCommand;
 use crate::snapshot::{CHUNK_BYTES, SnapshotOrigin, SnapshotSource};
 use crate::tables::MemoryTables;
 
@@ -39,7 +38,7 @@ fn revoke(name: &str) -> AccessCommand {
 }
 
 fn run(machine: &mut Machine, command: &AccessCommand) -> bool {
-    AccessCommand::took_effect(&apply_payload(machine, command.encode()).result.unwrap())
+    apply_payload(machine, command.encode()).result.unwrap() == Reply::Access { changed: true }
 }
 
 /// Returns a state with the token `oncall` and a revoked node.
@@ -60,7 +59,7 @@ fn the_encoding_is_fixed_and_no_other_command() {
     let expected = [&[7, 0x7d, 0, 1, b'a'][..], &HASH, &[2, 1, b'b', 5, 1, 9]].concat();
     assert_eq!(payload, expected);
     assert_eq!(REVOKE_NODE.encode()[..], [7, 0x7d, 2, 4, 2, 4]);
-    assert_eq!(Command::decode(&payload), Err(CommandDecodeError::Malformed));
+    assert!(matches!(LogCommand::decode(&payload), Ok(LogCommand::Access(_))));
     assert!(!Command::is_limited_write(&payload));
 }
 

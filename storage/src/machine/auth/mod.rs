@@ -27,7 +27,10 @@ pub use crate::deprecated::auth::*;
 
 use super::apply::StateMachine;
 use super::error::KvError;
+use super::format::StateFormat;
 use super::keys;
+use super::parts::StatePart;
+use super::progress::SharedState;
 use super::reader::Reader;
 use super::reply::Reply;
 use crate::tables::{ScanStep, TableBatch, Tables, TablesError};
@@ -124,9 +127,8 @@ pub(super) struct AuthStore {
     dirty: BTreeSet<Vec<u8>>,
 }
 
-impl AuthStore {
-    /// Loads the users and roles from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<AuthStore, TablesError> {
+impl StatePart for AuthStore {
+    fn load(tables: &impl Tables) -> Result<AuthStore, TablesError> {
         let mut auth = AuthState::default();
         let mut damage = None;
         tables.scan(keys::AUTH, Some(keys::AUTH_END), &mut |table_key, value| {
@@ -148,6 +150,25 @@ impl AuthStore {
         }
     }
 
+    fn drain_into(&mut self, batch: &mut impl TableBatch) {
+        for table_key in std::mem::take(&mut self.dirty) {
+            match encode_row(&self.auth, &table_key) {
+                Some(value) => batch.put(&table_key, &value),
+                None => batch.delete(&table_key),
+            }
+        }
+    }
+
+    fn min_format(&self) -> StateFormat {
+        StateFormat::Leases.required_if(self.was_ever_used())
+    }
+
+    fn publish(&self, shared: &SharedState<impl Tables>) {
+        shared.publish_auth(&self.auth);
+    }
+}
+
+impl AuthStore {
     pub(super) fn auth(&self) -> &Arc<AuthState> {
         &self.auth
     }
@@ -160,16 +181,6 @@ impl AuthStore {
     /// Returns whether users or roles were ever changed, in which case older builds cannot read the state.
     pub(super) fn was_ever_used(&self) -> bool {
         self.auth.revision > 1 || self.auth.enabled
-    }
-
-    /// Adds changes that are not in the tables yet to a batch.
-    pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
-        for table_key in std::mem::take(&mut self.dirty) {
-            match encode_row(&self.auth, &table_key) {
-                Some(value) => batch.put(&table_key, &value),
-                None => batch.delete(&table_key),
-            }
-        }
     }
 }
 

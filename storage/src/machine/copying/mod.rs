@@ -28,8 +28,11 @@ pub use mirror::{
 use super::apply::StateMachine;
 use super::command::Command;
 use super::error::KvError;
+use super::format::StateFormat;
 use super::keys;
 use super::mutant::{StorageMutant, mutated};
+use super::parts::StatePart;
+use super::progress::SharedState;
 use super::reader::Reader;
 use super::reply::{Reply, Revision};
 use crate::tables::{RowFinder, ScanStep, TableBatch, Tables, TablesError};
@@ -74,9 +77,8 @@ pub(super) struct ImportState {
     pub(super) opening: bool,
 }
 
-impl ImportState {
-    /// Loads the progress of the import from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<ImportState, TablesError> {
+impl StatePart for ImportState {
+    fn load(tables: &impl Tables) -> Result<ImportState, TablesError> {
         let progress = tables.get(keys::COPY)?.map(|row| decode(&row)).transpose()?;
         Ok(ImportState {
             progress: progress.map(Arc::new),
@@ -84,6 +86,23 @@ impl ImportState {
         })
     }
 
+    fn drain_into(&mut self, batch: &mut impl TableBatch) {
+        if let (true, Some(progress)) = (std::mem::take(&mut self.dirty), &self.progress) {
+            batch.put(keys::COPY, &encode(progress));
+        }
+    }
+
+    fn min_format(&self) -> StateFormat {
+        StateFormat::Imports.required_if(self.progress.is_some())
+    }
+
+    /// A client that is admitted to the newly opened store must never see it empty.
+    fn publish_after_progress(&self, shared: &SharedState<impl Tables>) {
+        shared.publish_copy_progress(self.progress.as_ref());
+    }
+}
+
+impl ImportState {
     /// Returns whether an import has begun but is not complete, so that the store is closed to clients.
     pub(super) fn is_closed(&self) -> bool {
         self.progress.as_ref().is_some_and(|progress| !progress.open)
@@ -97,13 +116,6 @@ impl ImportState {
         );
         ((self.is_closed() || self.opening) && !passes && !mutated(StorageMutant::CopyWritten))
             .then_some(KvError::Restoring)
-    }
-
-    /// Adds changes that are not in the tables yet to a batch.
-    pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
-        if let (true, Some(progress)) = (std::mem::take(&mut self.dirty), &self.progress) {
-            batch.put(keys::COPY, &encode(progress));
-        }
     }
 }
 

@@ -162,7 +162,7 @@ pub(super) fn apply_in_one_batch(commands: &[Command]) -> TestStore {
         Entry { slot, value }
     };
     let (mut store, entries) = (empty(), (1..).zip(commands).map(entry).collect::<Vec<_>>());
-    store.apply(&entries, |_| false, |_, _| {}).expect("memory");
+    store.apply_entries(&entries, |_| false, |_, _| {}).expect("memory");
     store
 }
 

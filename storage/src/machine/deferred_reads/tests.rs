@@ -6,10 +6,11 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::machine::mutant::{StorageMutant, assert_killed};
+use crate::machine::reply::Reply;
 use crate::machine::testing::{apply, reopened};
 use crate::machine::{
-    Command, Compact, DeleteRange, GcLimits, KeyValue, KeyValueRef, Op, OpResult, Put, RangeReply, Reply,
-    RequestLimits, SortOrder, Txn, TxnReply, validate,
+    Command, Compact, DeleteRange, GcLimits, KeyValue, KeyValueRef, Op, OpResult, Put, RangeReply, RequestLimits,
+    SortOrder, Txn, TxnReply, validate,
 };
 use crate::tables::MemoryTables;
 

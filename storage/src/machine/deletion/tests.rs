@@ -35,7 +35,7 @@ fn apply<T: Tables>(machine: &mut StateMachine<T>, commands: &[Command]) -> Vec<
     let value = Value::Commands(Batch::pack(&(1..).zip(commands).map(log).collect::<Vec<_>>()));
     let mut results = Vec::new();
     machine
-        .apply(&[Entry { slot, value }], |_| true, |_, result| results.push(result))
+        .apply_entries(&[Entry { slot, value }], |_| true, |_, result| results.push(result))
         .unwrap();
     results
 }

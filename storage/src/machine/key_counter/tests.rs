@@ -5,9 +5,10 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::machine::mutant::{StorageMutant, assert_killed};
+use crate::machine::reply::Reply;
 use crate::machine::testing::apply;
 use crate::machine::{
-    Command, Compact, DeleteRange, KvError, Op, OpResult, Put, Range, ReadError, Reader, Reply, StateMachine, Txn,
+    Command, Compact, DeleteRange, KvError, Op, OpResult, Put, Range, ReadError, Reader, StateMachine, Txn,
 };
 use crate::tables::MemoryTables;
 

@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use super::{AdoptedPlacement, Keyspaces, Placement, ReadMode};
 use crate::machine::apply::StateMachine;
+use crate::machine::format::StateFormat;
 use crate::machine::keys;
+use crate::machine::parts::StatePart;
+use crate::machine::progress::SharedState;
 use crate::tables::{TableBatch, Tables, TablesError};
 
 /// The format version, which is the first byte of the row.
@@ -21,23 +24,15 @@ const FORMAT_PLACEMENTS: u8 = 3;
 pub(in crate::machine) struct KeyspaceState {
     pub(in crate::machine) keyspaces: Arc<Keyspaces>,
     pub(in crate::machine) adopted: Option<Arc<AdoptedPlacement>>,
-    /// Whether the row is in format 3, which requires format 8 of the tables.
-    pub(in crate::machine) has_placements: bool,
+    /// Whether the row is in format 3.
+    has_placements: bool,
+    /// Whether the data has changed since the state was opened.
+    has_changed: bool,
     dirty: bool,
 }
 
-impl KeyspaceState {
-    fn new(keyspaces: Keyspaces, adopted: Option<Arc<AdoptedPlacement>>) -> KeyspaceState {
-        KeyspaceState {
-            has_placements: adopted.is_some() || keyspaces.catalogue.values().any(|row| row.placement.is_some()),
-            keyspaces: Arc::new(keyspaces),
-            adopted,
-            dirty: false,
-        }
-    }
-
-    /// Loads the keyspace data from the tables.
-    pub(in crate::machine) fn load(tables: &impl Tables) -> Result<KeyspaceState, TablesError> {
+impl StatePart for KeyspaceState {
+    fn load(tables: &impl Tables) -> Result<KeyspaceState, TablesError> {
         let Some(row) = tables.get(keys::KEYSPACES)? else {
             return Ok(KeyspaceState::default());
         };
@@ -46,21 +41,44 @@ impl KeyspaceState {
         })
     }
 
-    /// Returns whether there is any keyspace data. The state then has a row that older builds do not understand.
-    pub(in crate::machine) fn was_ever_used(&self) -> bool {
-        *self.keyspaces != Keyspaces::default()
-    }
-
-    /// Returns whether the row needs format 2, which requires format 7 of the tables.
-    pub(in crate::machine) fn has_extended_settings(&self) -> bool {
-        self.keyspaces.reads != ReadMode::AtLeader || self.keyspaces.write_limit.is_some()
-    }
-
-    /// Adds changes that are not in the tables yet to a batch.
-    pub(in crate::machine) fn drain_into(&mut self, batch: &mut impl TableBatch) {
+    fn drain_into(&mut self, batch: &mut impl TableBatch) {
         if std::mem::take(&mut self.dirty) {
             batch.put(keys::KEYSPACES, &self.encode());
         }
+    }
+
+    fn min_format(&self) -> StateFormat {
+        if self.has_placements {
+            StateFormat::Goals
+        } else if self.has_extended_settings() {
+            StateFormat::Imports
+        } else if *self.keyspaces != Keyspaces::default() {
+            StateFormat::Keyspaces
+        } else {
+            StateFormat::AFTER_USE.required_if(self.has_changed)
+        }
+    }
+
+    fn publish(&self, shared: &SharedState<impl Tables>) {
+        shared.publish_keyspaces(&self.keyspaces);
+        shared.publish_placement(self.adopted.as_ref());
+    }
+}
+
+impl KeyspaceState {
+    fn new(keyspaces: Keyspaces, adopted: Option<Arc<AdoptedPlacement>>) -> KeyspaceState {
+        KeyspaceState {
+            has_placements: adopted.is_some() || keyspaces.catalogue.values().any(|row| row.placement.is_some()),
+            keyspaces: Arc::new(keyspaces),
+            adopted,
+            has_changed: false,
+            dirty: false,
+        }
+    }
+
+    /// Returns whether the row needs format 2.
+    fn has_extended_settings(&self) -> bool {
+        self.keyspaces.reads != ReadMode::AtLeader || self.keyspaces.write_limit.is_some()
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -128,10 +146,10 @@ impl<T: Tables> StateMachine<T> {
     pub(in crate::machine) fn store_keyspaces(&mut self, keyspaces: Keyspaces, adopted: Option<Arc<AdoptedPlacement>>) {
         if keyspaces != *self.keyspace_state.keyspaces || adopted != self.keyspace_state.adopted {
             self.keyspace_state = KeyspaceState {
+                has_changed: true,
                 dirty: true,
                 ..KeyspaceState::new(keyspaces, adopted)
             };
-            self.leases.was_ever_used = true;
             self.digest.bytes(&self.keyspace_state.encode());
         }
     }

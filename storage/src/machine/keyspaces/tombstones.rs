@@ -2,20 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{Keyspace, KeyspaceChange, PlacementRule};
 use crate::machine::apply::StateMachine;
 use crate::machine::error::KvError;
+use crate::machine::format::StateFormat;
 use crate::machine::mutant::{StorageMutant, mutated};
+use crate::machine::parts::StatePart;
 use crate::machine::reader::Reader;
 use crate::machine::reply::Reply;
 use crate::machine::{keys, tagged};
 use crate::tables::{TableBatch, Tables, TablesError};
-
-/// The command format, and a tag that no other command has.
-const COMMAND_PREFIX: [u8; 2] = [7, 0x7e];
 
 /// The number of names that are remembered. The one that was deleted longest ago is forgotten first.
 const MAX_TOMBSTONES: usize = 1000;
@@ -68,44 +66,30 @@ pub enum DeletionCommand {
     },
 }
 
-impl DeletionCommand {
-    /// Returns the command as the payload of a log entry.
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        tagged::encode(&COMMAND_PREFIX, self).into()
-    }
-
-    /// Decodes the output of [`DeletionCommand::encode`]. Returns `None` for any other payload.
-    #[must_use]
-    pub fn decode(payload: &[u8]) -> Option<DeletionCommand> {
-        tagged::decode(&COMMAND_PREFIX, payload)
-    }
-}
-
 /// The tombstones by name, and whether they have changes that are not in the tables yet.
 pub(in crate::machine) struct TombstoneState {
     all: BTreeMap<String, KeyspaceTombstone>,
     dirty: bool,
 }
 
-impl TombstoneState {
-    pub(in crate::machine) fn load(tables: &impl Tables) -> Result<TombstoneState, TablesError> {
+impl StatePart for TombstoneState {
+    fn load(tables: &impl Tables) -> Result<TombstoneState, TablesError> {
         let all = tagged::load_row(tables, keys::TOMBSTONES)?;
         Ok(TombstoneState { all, dirty: false })
     }
 
-    /// Returns whether the state has a row that older builds do not understand.
-    pub(in crate::machine) fn was_ever_used(&self) -> bool {
-        !self.all.is_empty()
-    }
-
-    /// Adds changes that are not in the tables yet to a batch.
-    pub(in crate::machine) fn drain_into(&mut self, batch: &mut impl TableBatch) {
+    fn drain_into(&mut self, batch: &mut impl TableBatch) {
         if std::mem::take(&mut self.dirty) {
             batch.put(keys::TOMBSTONES, &tagged::encode_row(&self.all));
         }
     }
 
+    fn min_format(&self) -> StateFormat {
+        StateFormat::Rollbacks.required_if(!self.all.is_empty())
+    }
+}
+
+impl TombstoneState {
     /// Records a deletion, and returns the new tombstone.
     fn record(&mut self, row: &Keyspace, at: u64, revision: i64, slot: u64) -> &KeyspaceTombstone {
         let earlier = self.all.remove(&row.name).unwrap_or_default();

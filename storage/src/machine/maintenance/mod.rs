@@ -22,8 +22,11 @@ use serde::{Deserialize, Serialize};
 pub use check::{LogAvailability, PermitRejection};
 
 use super::apply::StateMachine;
+use super::format::StateFormat;
 use super::keys;
 use super::mutant::{StorageMutant, mutated};
+use super::parts::StatePart;
+use super::progress::SharedState;
 use super::reader::Reader;
 use super::reply::Reply;
 use crate::tables::{TableBatch, Tables, TablesError};
@@ -142,9 +145,8 @@ pub(super) struct PermitState {
     dirty: bool,
 }
 
-impl PermitState {
-    /// Loads the permits from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<PermitState, TablesError> {
+impl StatePart for PermitState {
+    fn load(tables: &impl Tables) -> Result<PermitState, TablesError> {
         let Some(row) = tables.get(keys::PERMITS)? else {
             return Ok(PermitState::default());
         };
@@ -157,16 +159,18 @@ impl PermitState {
         })
     }
 
-    /// Returns whether a permit was ever granted. The state then has a row that older builds do not understand.
-    pub(super) fn was_ever_used(&self) -> bool {
-        self.permits.version > 0
-    }
-
-    /// Adds changes that are not in the tables yet to a batch.
-    pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
+    fn drain_into(&mut self, batch: &mut impl TableBatch) {
         if std::mem::take(&mut self.dirty) {
             batch.put(keys::PERMITS, &encode(&self.permits));
         }
+    }
+
+    fn min_format(&self) -> StateFormat {
+        StateFormat::Imports.required_if(self.permits.version > 0)
+    }
+
+    fn publish(&self, shared: &SharedState<impl Tables>) {
+        shared.publish_permits(&self.permits);
     }
 }
 
@@ -205,9 +209,8 @@ impl<T: Tables> StateMachine<T> {
             permits.version = slot;
             self.digest.bytes(&encode(permits));
             self.permit_state.dirty = true;
-            self.leases.was_ever_used = true;
         }
-        Reply::Leave { changed }
+        Reply::Permit { changed }
     }
 }
 
@@ -234,10 +237,10 @@ mod tests {
             let before = machine.reader().maintenance_permits();
             let grant = Command::Leave(before.grant(node, 60, kind));
             assert_eq!(grant.encode()[0], 5, "older builds must stop at it");
-            assert_eq!(apply(&mut machine, &grant).result, Ok(Reply::Leave { changed: true }));
+            assert_eq!(apply(&mut machine, &grant).result, Ok(Reply::Permit { changed: true }));
             if let Some(late) = before.end(node) {
                 let ended = apply(&mut machine, &Command::Leave(late));
-                assert_eq!(ended.result, Ok(Reply::Leave { changed: false }));
+                assert_eq!(ended.result, Ok(Reply::Permit { changed: false }));
             }
         }
         let kept = reopened(&machine).reader().maintenance_permits();

@@ -15,8 +15,9 @@ use quorum::{Configuration, NodeId, NodeSet, Phase, QuorumSystem};
 
 use super::super::keyspaces::testing::{configuration, member};
 use super::super::mutant::{self, StorageMutant};
+use super::super::reply::Reply;
 use super::super::testing::apply;
-use super::super::{Command, Reply, StateMachine};
+use super::super::{Command, StateMachine};
 use super::{LogAvailability, MaintenancePermits, PermitChange, PermitKind};
 use crate::tables::MemoryTables;
 
@@ -258,7 +259,7 @@ impl MaintenanceSimulation {
             &mut self.machine,
             &Command::Leave(permits.grant(node, 600, request.kind)),
         );
-        if applied.result != Ok(Reply::Leave { changed: true }) {
+        if applied.result != Ok(Reply::Permit { changed: true }) {
             return Ok(());
         }
         if request.is_own {

@@ -1,8 +1,9 @@
 use super::super::testing::{apply_payload, reopened};
-use super::super::{BootstrapOptions, Command, CommandDecodeError, hash_rows};
+use super::super::{BootstrapOptions, Command, hash_rows};
 use super::ClientCaRequirement::{Dropped, Installed, Pending, Unset};
 use super::PolicyCommand::{DropClientCa, LimitSize, ReplaceClientCa, RequireClientCa};
 use super::*;
+use crate::machine::LogCommand;
 use crate::tables::MemoryTables;
 
 type Machine = StateMachine<MemoryTables>;
@@ -14,7 +15,7 @@ fn machine() -> Machine {
 }
 
 fn run(machine: &mut Machine, command: PolicyCommand) -> bool {
-    PolicyCommand::took_effect(&apply_payload(machine, command.encode()).result.expect("it applies"))
+    apply_payload(machine, command.encode()).result.expect("it applies") == Reply::Policy { changed: true }
 }
 
 fn row(machine: &Machine, key: &[u8]) -> Option<Vec<u8>> {
@@ -28,7 +29,7 @@ fn hash(machine: &Machine) -> u64 {
 #[test]
 fn the_encodings_are_stable_and_the_new_format_lasts_only_as_long_as_the_policy() {
     assert_eq!(LIMIT.encode()[..], [8, 0x7f, 0, 1, 100]);
-    assert_eq!(Command::decode(&LIMIT.encode()), Err(CommandDecodeError::Malformed));
+    assert_eq!(LogCommand::decode(&LIMIT.encode()), Ok(LogCommand::Policy(LIMIT)));
     let mut machine = machine();
     let stored = |machine: &Machine| (row(machine, keys::META).expect("a row")[0], row(machine, keys::POLICY));
     run(&mut machine, LIMIT);

@@ -45,8 +45,11 @@ fn the_encodings_are_stable() {
         RecoveryCommand::SkipRevisions { count: 3 }.encode()[..],
         [9, 0x7e, 2, 6]
     );
-    assert_eq!(RecoveryCommand::decode(&[8, 0x7e, 2, 6]), None);
-    assert_eq!(RecoveryCommand::decode(&put("a", 0).encode()), None);
+    assert!(LogCommand::decode(&vec![8, 0x7e, 2, 6].into()).is_err());
+    assert_eq!(
+        LogCommand::decode(&put("a", 0).encode()),
+        Ok(LogCommand::Store(put("a", 0)))
+    );
 }
 
 #[test]
@@ -101,7 +104,7 @@ fn the_commands_after_a_skip_get_new_revisions_in_the_same_slot() {
             slot: Slot(slot),
             value: Value::Commands(batch),
         };
-        store.apply([&entry], |_| false, |_, _| ()).expect("memory");
+        store.apply_entries([&entry], |_| false, |_, _| ()).expect("memory");
         let keys = read_all(&store, 0, 0).expect("a read").kvs;
         assert_eq!(Vec::from_iter(keys.iter().map(|kv| kv.mod_revision)), [2, JUMP + 3]);
         assert_eq!(read_all(&store, 3, 0), Err(KvError::Compacted.to_string()));
@@ -131,7 +134,7 @@ fn key_counts_and_garbage_collection_cover_the_writes_in_the_batch_of_the_jump()
             value: Value::Commands(Batch::pack(&[Logged { id, payload }])),
         }
     }));
-    store.apply(&entries, |_| false, |_, _| ()).expect("memory");
+    store.apply_entries(&entries, |_| false, |_, _| ()).expect("memory");
     let counts = || [JUMP + 7, 0].map(|revision| read_all(&store, revision, 1).expect("a read").count);
     assert_eq!(counts(), [3, 4]);
     while counter.step(&|| true).expect("memory") {}

@@ -16,15 +16,14 @@ use super::apply::StateMachine;
 use super::command::{Command, Put};
 use super::copying::CopiedVersion;
 use super::error::KvError;
+use super::format::StateFormat;
 use super::keys;
 use super::mutant::{StorageMutant, mutated};
+use super::parts::StatePart;
 use super::reader::Reader;
 use super::reply::Reply;
 use super::tagged;
 use crate::tables::{ScanStep, TableBatch, Tables, TablesError, TablesSnapshot};
-
-/// The command format, and a tag that no variant of [`Command`] has.
-const COMMAND_PREFIX: [u8; 2] = [7, 0x7f];
 
 /// The highest revision that a rollback may be asked to exceed. It leaves room for all later writes.
 const MAX_FLOOR: i64 = i64::MAX / 2;
@@ -128,20 +127,6 @@ pub struct RollbackOutcome {
     pub deleted_keys: u64,
 }
 
-impl RollbackCommand {
-    /// Returns the command as the payload of a log entry.
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        tagged::encode(&COMMAND_PREFIX, self).into()
-    }
-
-    /// Decodes the output of [`RollbackCommand::encode`]. Returns `None` for any other payload.
-    #[must_use]
-    pub fn decode(payload: &[u8]) -> Option<RollbackCommand> {
-        tagged::decode(&COMMAND_PREFIX, payload)
-    }
-}
-
 /// The progress, and the changes that are not in the tables yet.
 #[derive(Default)]
 pub(super) struct RollbackState {
@@ -155,30 +140,15 @@ pub(super) struct RollbackState {
     pub(super) has_switched: bool,
 }
 
-impl RollbackState {
-    pub(super) fn load(tables: &impl Tables) -> Result<RollbackState, TablesError> {
+impl StatePart for RollbackState {
+    fn load(tables: &impl Tables) -> Result<RollbackState, TablesError> {
         Ok(RollbackState {
             progress: tagged::load_row(tables, keys::ROLLBACK)?,
             ..RollbackState::default()
         })
     }
 
-    /// Returns whether the state has a row that older builds do not understand.
-    pub(super) fn was_ever_used(&self) -> bool {
-        self.progress.number > 0
-    }
-
-    pub(super) fn is_committed(&self) -> bool {
-        self.progress.phase == RollbackPhase::Committed
-    }
-
-    /// Returns the size of the pages that are not in the tables yet.
-    pub(super) fn pending_bytes(&self) -> usize {
-        self.page_writes.iter().flat_map(|(_, row)| row).map(Vec::len).sum()
-    }
-
-    /// Adds changes that are not in the tables yet to a batch.
-    pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
+    fn drain_into(&mut self, batch: &mut impl TableBatch) {
         for (index, row) in self.page_writes.drain(..) {
             match row {
                 Some(row) => batch.put(&page_key(index), &row),
@@ -188,6 +158,21 @@ impl RollbackState {
         if std::mem::take(&mut self.dirty) {
             batch.put(keys::ROLLBACK, &tagged::encode_row(&self.progress));
         }
+    }
+
+    fn min_format(&self) -> StateFormat {
+        StateFormat::Rollbacks.required_if(self.progress.number > 0)
+    }
+}
+
+impl RollbackState {
+    pub(super) fn is_committed(&self) -> bool {
+        self.progress.phase == RollbackPhase::Committed
+    }
+
+    /// Returns the size of the pages that are not in the tables yet.
+    pub(super) fn pending_bytes(&self) -> usize {
+        self.page_writes.iter().flat_map(|(_, row)| row).map(Vec::len).sum()
     }
 
     fn discard_pages(&mut self) {
@@ -323,7 +308,7 @@ impl<T: Tables> StateMachine<T> {
         if self.rollback.progress != before {
             self.record_rollback_progress();
         }
-        Ok(Reply::Keyspace(None))
+        Ok(Reply::Done)
     }
 
     fn record_rollback_progress(&mut self) {

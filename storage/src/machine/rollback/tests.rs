@@ -111,9 +111,9 @@ proptest! {
         let values = log.chunks(entry_size).map(|commands| Value::Commands(Batch::pack(commands))).chain([Value::Noop]);
         let entries: Vec<Entry> = (1..).zip(values).map(|(slot, value)| Entry { slot: Slot(slot), value }).collect();
         let (mut at_once, mut restarted) = (empty(), empty());
-        at_once.apply(&entries, |_| false, |_, _| {}).expect("memory");
+        at_once.apply_entries(&entries, |_| false, |_, _| {}).expect("memory");
         for entry in &entries {
-            restarted.apply([entry], |_| false, |_, _| {}).expect("memory");
+            restarted.apply_entries([entry], |_| false, |_, _| {}).expect("memory");
             restarted = reopened(&restarted);
         }
         prop_assert_eq!(content(&at_once), content(&target));

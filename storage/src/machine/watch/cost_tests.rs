@@ -117,7 +117,7 @@ impl Fixture {
         let payload = command.encode();
         let value = Value::Commands(Batch::pack(&[Logged { id, payload }]));
         self.machine
-            .apply(&[Entry { slot, value }], |_| false, |_, _| {})
+            .apply_entries(&[Entry { slot, value }], |_| false, |_, _| {})
             .unwrap();
     }
 

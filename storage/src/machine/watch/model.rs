@@ -165,7 +165,9 @@ impl WatchSimulation {
         };
         let payload = command.encode();
         let value = Value::Commands(Batch::pack(&[Logged { id, payload }]));
-        let done = self.machine.apply(&[Entry { slot, value }], |_| false, |_, _| {});
+        let done = self
+            .machine
+            .apply_entries(&[Entry { slot, value }], |_| false, |_, _| {});
         done.expect("memory does not fail");
     }
 

@@ -17,7 +17,7 @@ use super::{JournalEvent, await_write, hooks, identity, write};
 /// Opens a store, and returns it with the events of its journal.
 pub(crate) fn open(dir: &Path, settings: StoreSettings) -> Result<(Store, Receiver<JournalEvent>), StoreError> {
     let (hooks, events) = hooks();
-    Store::open(dir, &identity(), settings, hooks, &Registry::new()).map(|store| (store, events))
+    Store::start(dir, &identity(), settings, hooks, &Registry::new()).map(|store| (store, events))
 }
 
 /// Returns a log entry with one command.
@@ -58,7 +58,7 @@ pub(crate) fn run(store: &mut Store, events: &Receiver<JournalEvent>, slots: Ran
             value,
         };
         let records = vec![learned, Record::Chosen(Slot(slot))];
-        store.journal.submit(vec![write(slot, records)]).expect("a short queue");
+        store.journal.append(vec![write(slot, records)]).expect("a short queue");
         await_write(events, slot);
         apply(store, slot);
     }
@@ -68,7 +68,7 @@ pub(crate) fn run(store: &mut Store, events: &Receiver<JournalEvent>, slots: Ran
 pub(crate) fn apply(store: &mut Store, slot: u64) {
     store
         .machine
-        .apply(&[entry(slot)], |_| false, |_, _| {})
+        .apply_entries(&[entry(slot)], |_| false, |_, _| {})
         .expect("a healthy disk");
 }
 

@@ -7,13 +7,12 @@ pub(crate) mod directory;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, sync_channel};
 
-use paxos::{
-    Ballot, Batch, ClusterId, Command, CommandId, Envelope, MemberId, Message, Record, Slot, Value, Write, WriteId,
-    message,
-};
+use paxos::effect::Write;
+use paxos::wire::{Envelope, Message};
+use paxos::{Ballot, Batch, ClusterId, Command, CommandId, MemberId, Record, Slot, Value, WriteId, message};
 use prometheus::Registry;
 use quorum::{Epoch, Incarnation, NodeId};
-use storage::journal::{Identity, Journal, JournalError, JournalHooks, JournalSettings, OpenError};
+use storage::journal::{Identity, Journal, JournalError, JournalSettings, OpenError, WriterHooks};
 
 /// An event that the journal thread reports.
 #[derive(Debug, PartialEq)]
@@ -32,10 +31,10 @@ pub(crate) fn identity() -> Identity {
     }
 }
 
-pub(crate) fn hooks() -> (JournalHooks, Receiver<JournalEvent>) {
+pub(crate) fn hooks() -> (WriterHooks, Receiver<JournalEvent>) {
     let (sender, events) = sync_channel(65_536);
     let (released, persisted, failed) = (sender.clone(), sender.clone(), sender);
-    let hooks = JournalHooks {
+    let hooks = WriterHooks {
         // The test may have dropped the receiver.
         release: Box::new(move |envelopes| drop(released.send(JournalEvent::Released(envelopes)))),
         persisted: Box::new(move |id| drop(persisted.send(JournalEvent::Persisted(id)))),
@@ -57,7 +56,7 @@ pub(crate) fn open(dir: &Path) -> Result<(Journal, Receiver<JournalEvent>), Open
 pub(crate) fn open_with(dir: &Path, settings: JournalSettings) -> Result<(Journal, Receiver<JournalEvent>), OpenError> {
     let (hooks, events) = hooks();
     Ok((
-        Journal::open(dir, &identity(), settings, hooks, &Registry::new())?,
+        Journal::start(dir, &identity(), settings, hooks, &Registry::new())?,
         events,
     ))
 }

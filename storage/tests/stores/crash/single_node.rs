@@ -11,13 +11,14 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use paxos::effect::{Input, Output};
+use paxos::wire::Message;
 use paxos::{
-    Ballot, ClusterId, Entry, Input, MemberId, Message, Options, Output, Record, Replica, ReplicaRole, RequestId, Slot,
-    Time, Value, message,
+    Ballot, ClusterId, Entry, MemberId, Options, Record, Replica, ReplicaRole, RequestId, Slot, Time, Value, message,
 };
 use prometheus::Registry;
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role};
-use storage::journal::{Identity, JournalHooks, JournalSettings};
+use storage::journal::{Identity, JournalSettings, WriterHooks};
 use storage::machine::{Command, Put, Range, Reader, StateMachine};
 use storage::snapshot::{
     RocksSink, RocksSinkOptions, SnapshotError, SnapshotOrigin, SnapshotSource, SnapshotStager, installed,
@@ -159,9 +160,9 @@ fn fingerprint(value: &Value) -> u64 {
 
 /// Returns the journal's hooks. They feed the journal's events back to the replica as inputs, and print the promises
 /// and votes for the parent.
-fn hooks(votes: Votes, inputs: SyncSender<Input>) -> JournalHooks {
+fn hooks(votes: Votes, inputs: SyncSender<Input>) -> WriterHooks {
     let persisted = inputs.clone();
-    JournalHooks {
+    WriterHooks {
         release: Box::new(move |envelopes| {
             let mut lines = String::new();
             let mut known = votes.lock().expect("no other thread panicked");
@@ -198,7 +199,7 @@ fn apply(
         let mut batch = vec![first];
         batch.extend(entries.try_iter().take(63));
         let mut lines = String::new();
-        let applied = machine.apply(
+        let applied = machine.apply_entries(
             &batch,
             |id| id.boot == boot,
             |id, applied| {
@@ -274,7 +275,7 @@ impl SingleNode {
         let votes = Votes::default();
         let (sender, inputs) = sync_channel(1 << 16);
         let hooks = hooks(Arc::clone(&votes), sender.clone());
-        let store = Store::open(directory, &identity(), settings(), hooks, &Registry::new());
+        let store = Store::start(directory, &identity(), settings(), hooks, &Registry::new());
         let store = store.unwrap_or_else(|error| exit_with_error(&format!("refused: {error}")));
         store.journal.allow_value_files();
         store.machine.tables().allow_value_rows();
@@ -350,15 +351,15 @@ impl SingleNode {
             let now = self.now();
             let wait = self.replica.deadline().0.0.saturating_sub(now.0).min(5_000_000);
             match self.inputs.recv_timeout(Duration::from_nanos(wait)) {
-                Ok(input) => self.replica.step(self.now(), input),
+                Ok(input) => self.replica.handle_input(self.now(), input),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => exit_with_error("a thread is gone"),
             }
             while let Ok(input) = self.inputs.try_recv() {
-                self.replica.step(self.now(), input);
+                self.replica.handle_input(self.now(), input);
             }
             if self.replica.deadline().0 <= self.now() {
-                self.replica.step(self.now(), Input::Tick);
+                self.replica.handle_input(self.now(), Input::Tick);
             }
         }
     }
@@ -393,7 +394,7 @@ impl SingleNode {
         let mut writes = Vec::new();
         for (id, payload) in proposals {
             let deadline = Time(now.0 + 60_000_000_000);
-            self.replica.step(now, Input::Propose { id, payload, deadline });
+            self.replica.handle_input(now, Input::Propose { id, payload, deadline });
             // Taking the outputs closes the batch, so each command gets its own slot and there are many slots.
             writes.extend(self.handle_outputs());
         }
@@ -406,9 +407,9 @@ impl SingleNode {
     }
 
     /// Handles the replica's outputs, and returns its writes to the journal.
-    fn handle_outputs(&mut self) -> Vec<paxos::Write> {
+    fn handle_outputs(&mut self) -> Vec<paxos::effect::Write> {
         let mut writes = Vec::new();
-        while let Some(output) = self.replica.next_output() {
+        while let Some(output) = self.replica.poll_output() {
             match output {
                 Output::Write(write) => {
                     let mut votes = self.votes.lock().expect("no other thread panicked");
@@ -431,10 +432,10 @@ impl SingleNode {
         writes
     }
 
-    fn submit(&self, writes: Vec<paxos::Write>) {
+    fn submit(&self, writes: Vec<paxos::effect::Write>) {
         if !writes.is_empty() {
             // The error can be ignored, because a failed journal reports it through its `failed` hook.
-            let _ = self.journal.submit(writes);
+            let _ = self.journal.append(writes);
         }
     }
 

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use storage::machine::reply::{CommandResult, Reply};
 use storage::machine::*;
 
 #[derive(Clone)]

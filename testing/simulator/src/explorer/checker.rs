@@ -6,7 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use paxos::{Ballot, CommandId, Entry, Envelope, Event, Message, Record, Slot, Value, message};
+use paxos::wire::{Envelope, Message};
+use paxos::{Ballot, CommandId, Entry, Event, Record, Slot, Value, message};
 use quorum::{Configuration, Phase, QuorumSystem};
 
 use crate::explorer::node::{Observation, PAYLOAD};

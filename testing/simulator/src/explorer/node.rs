@@ -11,9 +11,11 @@ use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use bytes::Bytes;
+use paxos::effect::{Input, Output, Write};
+use paxos::wire::{Envelope, Message};
 use paxos::{
-    Ballot, ClusterId, CommandId, Entry, Envelope, Event, Input, Message, Options, Output, PeerPath, Record, Replica,
-    ReplicaRole, RequestId, RiskWaivers, Slot, Time, Write, message,
+    Ballot, ClusterId, CommandId, Entry, Event, Options, PeerPath, Record, Replica, ReplicaRole, RequestId,
+    RiskWaivers, Slot, Time, message,
 };
 use quorum::Configuration;
 
@@ -117,7 +119,7 @@ impl Node {
             last_applied: Slot::ZERO,
         };
         // The no-ops of L13 alone would exceed the few slots that can be explored.
-        node.replica.leave_old_window_open();
+        node.replica.handle_input(NOW, Input::LeaveOldWindowOpen);
         for peer in NodeIndex::all(node.environment.nodes).filter(|peer| *peer != host) {
             let path = PeerPath {
                 round_trip: Duration::ZERO,
@@ -251,7 +253,7 @@ impl Node {
     }
 
     fn step(&mut self, input: Input, facts: &mut Vec<Observation>) {
-        self.replica.step(NOW, input);
+        self.replica.handle_input(NOW, input);
         if self.drain(facts) {
             self.request_change(facts);
             // The node has just become the leader. Act as clients that were waiting for a leader, and submit one
@@ -264,7 +266,7 @@ impl Node {
                     payload: Bytes::from_static(PAYLOAD),
                     deadline: Time::NEVER,
                 };
-                self.replica.step(NOW, input);
+                self.replica.handle_input(NOW, input);
             }
             self.drain(facts);
         }
@@ -289,7 +291,7 @@ impl Node {
             },
             deadline: Time::NEVER,
         };
-        self.replica.step(NOW, input);
+        self.replica.handle_input(NOW, input);
         self.drain(facts);
     }
 
@@ -316,7 +318,7 @@ impl Node {
     /// Performs all outputs of the replica. Returns whether the replica became the leader.
     fn drain(&mut self, facts: &mut Vec<Observation>) -> bool {
         let mut leads = false;
-        while let Some(output) = self.replica.next_output() {
+        while let Some(output) = self.replica.poll_output() {
             match output {
                 Output::Write(write) => self.journal.push_back(write),
                 Output::Send(envelope) => facts.push(Observation::Sent(envelope)),
@@ -338,6 +340,7 @@ impl Node {
                 | Output::ReadSnapshot { .. }
                 | Output::StageSnapshot { .. }
                 | Output::InstallSnapshot { .. } => {}
+                other => unreachable!("the driver must perform every output: {other:?}"),
             }
         }
         leads

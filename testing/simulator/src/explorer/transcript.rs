@@ -1,6 +1,7 @@
 //! Formats an execution as readable text, one line per step.
 
-use paxos::{Envelope, Event, Message, Record};
+use paxos::wire::{Envelope, Message};
+use paxos::{Event, Record};
 use stage::Notation;
 
 use crate::explorer::node::Observation;

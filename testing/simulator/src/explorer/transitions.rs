@@ -4,7 +4,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
 
-use paxos::{Ballot, Envelope, Message, Slot, message};
+use paxos::wire::{Envelope, Message};
+use paxos::{Ballot, Slot, message};
 use quorum::Configuration;
 
 use crate::explorer::bounds::{Bounds, BoundsError};

@@ -1,7 +1,8 @@
 //! Finds scenarios: runs random commands on a tiny cluster until a property is violated, then removes every command
 //! that the violation does not need.
 
-use paxos::{Message, ReplicaRole};
+use paxos::ReplicaRole;
+use paxos::wire::Message;
 use stage::{Cluster, Notation};
 use test_common::random::{Random, RandomStream};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use paxos::{Ballot, CommandId, RequestId, Slot};
 use quorum::NodeId;
-use storage::machine::CommandResult;
+use storage::machine::reply::CommandResult;
 
 use crate::node_index::NodeIndex;
 use crate::verification::checker::{CheckResult, ensure};

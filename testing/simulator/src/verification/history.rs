@@ -1,7 +1,8 @@
 //! Converts the clients' requests and replies to single-key operations for the linearizability checker.
 
 use bytes::Bytes;
-use storage::machine::{Command, CommandResult, CompareTarget, KeyValue, Op as TxnOp, Reply as StoreReply};
+use storage::machine::reply::{CommandResult, Reply as StoreReply};
+use storage::machine::{Command, CompareTarget, KeyValue, LogCommand, Op as TxnOp};
 use test_common::linearizable::register::{Compare, Op, RegisterState, Reply, VersionedValue};
 
 use crate::world::workload::{OpId, Query, QueryResult, Request};
@@ -13,10 +14,12 @@ pub(crate) fn to_operation(request: &Request) -> Option<(Bytes, Op)> {
             Query::Range(range) if range.range_end.is_empty() => Some((range.key.clone(), Op::Get)),
             _ => None,
         },
-        Request::Command(payload) => match Command::decode(payload).ok()? {
-            Command::Put(put) => Some((put.key, Op::Put(OpId::of(&put.value).0))),
-            Command::DeleteRange(delete) if delete.range_end.is_empty() => Some((delete.key, Op::Delete)),
-            Command::Txn(txn) => {
+        Request::Command(payload) => match LogCommand::decode(payload).ok()? {
+            LogCommand::Store(Command::Put(put)) => Some((put.key, Op::Put(OpId::of(&put.value).0))),
+            LogCommand::Store(Command::DeleteRange(delete)) if delete.range_end.is_empty() => {
+                Some((delete.key, Op::Delete))
+            }
+            LogCommand::Store(Command::Txn(txn)) => {
                 let ([compare], [TxnOp::Put(put)]) = (&txn.compare[..], &txn.success[..]) else {
                     return None;
                 };
@@ -27,18 +30,7 @@ pub(crate) fn to_operation(request: &Request) -> Option<(Bytes, Op)> {
                 };
                 Some((put.key.clone(), Op::CompareAndPut(wanted, OpId::of(&put.value).0)))
             }
-            Command::DeleteRange(_)
-            | Command::Compact(_)
-            | Command::LeaseGrant(_)
-            | Command::LeaseRevoke(_)
-            | Command::LeaseExpire(_)
-            | Command::LeaseTerm(_)
-            | Command::Auth(_)
-            | Command::Guarded(_)
-            | Command::Alarm(_)
-            | Command::Keyspace(_)
-            | Command::Leave(_)
-            | Command::Copy(_) => None,
+            _ => None,
         },
     }
 }
@@ -50,17 +42,7 @@ pub(crate) fn write_reply(request: &Request, told: &CommandResult) -> Option<Rep
         StoreReply::Put(_) => Reply::Done,
         StoreReply::DeleteRange(reply) => Reply::Deleted(reply.deleted > 0),
         StoreReply::Txn(reply) => Reply::Compared(reply.succeeded),
-        StoreReply::Compact
-        | StoreReply::LeaseGrant { .. }
-        | StoreReply::LeaseRevoke
-        | StoreReply::LeaseExpire { .. }
-        | StoreReply::LeaseTerm
-        | StoreReply::Auth
-        | StoreReply::Alarm { .. }
-        | StoreReply::Leave { .. }
-        | StoreReply::Keyspace(_)
-        | StoreReply::Copy(_)
-        | StoreReply::Objection(_) => return None,
+        _ => return None,
     })
 }
 

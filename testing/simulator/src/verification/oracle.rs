@@ -3,9 +3,12 @@
 
 use std::sync::Arc;
 
-use paxos::{Ballot, CommandId, Entry, Envelope, MemberId, Message, Record, RequestId, Slot, Value, Write, message};
+use paxos::effect::Write;
+use paxos::wire::{Envelope, Message};
+use paxos::{Ballot, CommandId, Entry, MemberId, Record, RequestId, Slot, Value, message};
 use quorum::{Configuration, Epoch, Incarnation, NodeSet};
-use storage::machine::{CommandResult as Reply, Keyspaces};
+use storage::machine::Keyspaces;
+use storage::machine::reply::CommandResult as Reply;
 
 use crate::node_index::NodeIndex;
 use crate::plan::swarm::{Plan, PropertySet};

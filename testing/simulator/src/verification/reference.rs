@@ -8,11 +8,11 @@ use std::ops::Bound;
 use bytes::Bytes;
 use paxos::{Ballot, CommandId, Slot};
 use quorum::NodeId;
+use storage::machine::reply::{CommandResult, Reply};
 use storage::machine::{
-    Command, CommandResult, Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeReply, DeletionCommand,
-    GoalCommand, KeyValue, KvError, LeaseExpire, LeaseGrant, LeaseRevoke, LeaseTerm, Op, OpReply, OpResult,
-    PlacementCommand, Put, PutReply, Range, RangeReply, RecoveryCommand, Reply, Revision, SortOrder, SortTarget, Txn,
-    TxnReply,
+    Command, Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeReply, KeyValue, KvError, LeaseExpire,
+    LeaseGrant, LeaseRevoke, LeaseTerm, LogCommand, Op, OpReply, OpResult, Put, PutReply, Range, RangeReply,
+    RecoveryCommand, Revision, SortOrder, SortTarget, Txn, TxnReply,
 };
 
 use crate::verification::reference_keyspace::ReferenceKeyspace;
@@ -106,23 +106,25 @@ impl ReferenceStore {
             return None;
         }
         let before = self.now;
-        let result = if let Ok(command) = Command::decode(payload) {
-            let allowed = self.users.authorize(command);
-            allowed.and_then(|command| self.command(&command, slot))
-        } else if GoalCommand::decode(payload).is_some() || DeletionCommand::decode(payload).is_some() {
-            Ok(Reply::Keyspace(None))
-        } else if let Some(command) = RecoveryCommand::decode(payload) {
-            if let RecoveryCommand::SkipRevisions { count } = command {
-                self.now.revision += count;
-                self.now.compacted = self.now.revision;
-            } else if command != RecoveryCommand::NoLoss {
-                self.now.revision += i64::from(RecoveryCommand::REVISION_JUMP);
-                self.now.compacted = self.now.revision;
-                self.users.jump(RecoveryCommand::REVISION_JUMP);
+        let result = match LogCommand::decode(payload).ok()? {
+            LogCommand::Store(command) => {
+                let allowed = self.users.authorize(command);
+                allowed.and_then(|command| self.command(&command, slot))
             }
-            Ok(Reply::Keyspace(None))
-        } else {
-            self.keyspace.place(slot, PlacementCommand::decode(payload)?)
+            LogCommand::Goal(_) | LogCommand::Deletion(_) => Ok(Reply::Keyspace(None)),
+            LogCommand::Recovery(command) => {
+                if let RecoveryCommand::SkipRevisions { count } = command {
+                    self.now.revision += count;
+                    self.now.compacted = self.now.revision;
+                } else if command != RecoveryCommand::NoLoss {
+                    self.now.revision += i64::from(RecoveryCommand::REVISION_JUMP);
+                    self.now.compacted = self.now.revision;
+                    self.users.jump(RecoveryCommand::REVISION_JUMP);
+                }
+                Ok(Reply::Keyspace(None))
+            }
+            LogCommand::Placement(command) => self.keyspace.place(slot, command),
+            _ => return None,
         };
         if self.now != before {
             match self.bounds.last_mut() {

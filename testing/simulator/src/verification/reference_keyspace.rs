@@ -2,7 +2,8 @@
 
 use paxos::Slot;
 use quorum::Epoch;
-use storage::machine::{Command, KeyspaceChange, KvError, PlacementCommand, Reply};
+use storage::machine::reply::Reply;
+use storage::machine::{Command, KeyspaceChange, KvError, PlacementCommand};
 
 use crate::verification::checker::placement::Adoption;
 

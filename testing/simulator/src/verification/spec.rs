@@ -10,7 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use paxos::{Ballot, Event as ReplicaEvent, LeaseRelease, Message, Record, Slot, Value, Vote, Write, WriteId, message};
+use paxos::effect::Write;
+use paxos::wire::Message;
+use paxos::{Ballot, Event as ReplicaEvent, LeaseRelease, Record, Slot, Value, Vote, WriteId, message};
 use quorum::{Configuration, Incarnation, NodeSet, Phase, QuorumSystem};
 
 use crate::node_index::NodeIndex;

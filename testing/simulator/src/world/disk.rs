@@ -8,7 +8,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use paxos::{Ballot, Envelope, RecoveredState, Slot, Value, Write};
+use paxos::effect::Write;
+use paxos::wire::Envelope;
+use paxos::{Ballot, RecoveredState, Slot, Value};
 use test_common::random::Random;
 
 use crate::world::store::JournalContents;

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use paxos::{Batch, CommandId, Configurations, Entry, Slot, Value};
 use quorum::{Configuration, NodeId};
+use storage::machine::reply::CommandResult;
 use storage::machine::watch::WatchHub;
 use storage::machine::{
-    AdoptedPlacement, CommandResult, GarbageCollector, GcLimits, GoalRecord, Keyspaces, Lease, LeaseEvent,
-    MaintenancePermits, Reader, Revision, StateMachine as Store,
+    AdoptedPlacement, GarbageCollector, GcLimits, GoalRecord, Keyspaces, Lease, LeaseEvent, MaintenancePermits, Reader,
+    Revision, StateMachine as Store,
 };
 use storage::tables::Tables;
 
@@ -124,7 +125,7 @@ impl SimulatedStateMachine {
             None => entries,
         };
         self.store
-            .apply(entries, wanted, |id, applied| answers.push((id, applied)))
+            .apply_entries(entries, wanted, |id, applied| answers.push((id, applied)))
             .expect("clients give commands, and tables in memory do not fail");
         answers
     }

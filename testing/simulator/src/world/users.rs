@@ -60,7 +60,7 @@ impl ReferenceUsers {
                 if self.enabled && guarded.auth != self.changes + 1 {
                     return Err(KvError::AuthMoved);
                 }
-                return Command::decode(&guarded.payload).map_err(|_| KvError::Malformed);
+                return guarded.command().ok_or(KvError::Malformed);
             }
             _ => false,
         };

@@ -279,6 +279,7 @@ impl OperationMix {
 #[cfg(test)]
 mod tests {
     use std::collections::HashSet;
+    use storage::machine::LogCommand;
 
     use storage::machine::{RequestLimits, validate, validate_range, validate_txn};
 
@@ -303,7 +304,9 @@ mod tests {
                 let Request::Command(payload) = mix.write(&mut random, OpId(number), 0) else {
                     panic!("a write is a command");
                 };
-                let command = Command::decode(&payload).expect("it was just encoded");
+                let Ok(LogCommand::Store(command)) = LogCommand::decode(&payload) else {
+                    panic!("a write is a command of the store");
+                };
                 assert_eq!(validate(&command, RequestLimits::default()), Ok(()), "{command:?}");
                 seen.insert(std::mem::discriminant(&command));
                 let Request::Query(query) = mix.read(&mut random) else {

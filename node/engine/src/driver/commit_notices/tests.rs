@@ -36,7 +36,7 @@ fn announcement(ballot: Ballot, has_proposal: bool, others: &[u64]) -> Envelope 
         named: None,
     };
     let message = match others {
-        [] => relay.into_message(),
+        [] => relay.into_inner(),
         _ => Message::Relay(relay),
     };
     envelope(1, 2, message)

@@ -98,7 +98,7 @@ impl<T: Tables> StateMachine<T> {
     ) -> Result<Reply, TablesError> {
         let (copied, mut mirror) = match self.admit(source, &change) {
             Ok(admitted) => admitted,
-            Err(objection) => return Ok(Reply::Objection(objection)),
+            Err(objection) => return Ok(Reply::MirrorRejected(objection)),
         };
         mirror.sighting = change.sighting;
         let mut update = MirrorUpdate {
@@ -108,7 +108,7 @@ impl<T: Tables> StateMachine<T> {
             mirror,
         };
         if let Err(objection) = update.step(change.step)? {
-            return Ok(Reply::Objection(objection));
+            return Ok(Reply::MirrorRejected(objection));
         }
         let MirrorUpdate { copied, mirror, .. } = update;
         let (revision, mirror) = (self.revision, Some(mirror));

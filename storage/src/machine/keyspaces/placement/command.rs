@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use quorum::{Configuration, Epoch, Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -13,10 +12,6 @@ use crate::machine::keyspaces::{Keyspace, KeyspaceChange, Keyspaces};
 use crate::machine::mutant::{StorageMutant, mutated};
 use crate::machine::reply::Reply;
 use crate::tables::Tables;
-
-/// The first bytes of a [`PlacementCommand`]: the command format, and a tag that no variant of
-/// [`Command`](crate::machine::Command) has.
-const COMMAND_PREFIX: [u8; 2] = [6, 0x7e];
 
 /// A command that changes a placement. Since format 6. It changes no key, and applies even if the store rejects writes.
 ///
@@ -66,24 +61,6 @@ pub enum PlacementCommand {
         /// The rule of that version.
         rule: PlacementRule,
     },
-}
-
-impl PlacementCommand {
-    /// Returns the command as the payload of a log entry.
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        let payload = postcard::to_extend(self, COMMAND_PREFIX.to_vec());
-        payload.expect("writing to a vector does not fail").into()
-    }
-
-    /// Decodes the output of [`PlacementCommand::encode`]. Returns `None` for any other payload.
-    #[must_use]
-    pub fn decode(payload: &[u8]) -> Option<PlacementCommand> {
-        match postcard::take_from_bytes(payload.strip_prefix(&COMMAND_PREFIX)?) {
-            Ok((command, [])) => Some(command),
-            _ => None,
-        }
-    }
 }
 
 impl<T: Tables> StateMachine<T> {

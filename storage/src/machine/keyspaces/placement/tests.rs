@@ -5,7 +5,7 @@ use paxos::{CommandId, ConfigChange, Entry, Value};
 use super::*;
 use crate::machine::keyspaces::testing::{configuration, member};
 use crate::machine::testing::{apply, apply_payload, reopened};
-use crate::machine::{KvError, StateMachine, keys, mutant};
+use crate::machine::{KvError, LogCommand, StateMachine, keys, mutant};
 use crate::tables::MemoryTables;
 
 type Machine = StateMachine<MemoryTables>;
@@ -81,7 +81,7 @@ impl Logs {
         };
         let configuration = next.clone();
         let value = Value::Reconfigure(Box::new(ConfigChange { id, configuration }));
-        let applied = self.own.apply(&[Entry { slot, value }], |_| false, |_, _| {});
+        let applied = self.own.apply_entries(&[Entry { slot, value }], |_| false, |_, _| {});
         applied.expect("memory");
         for _ in 0..next.alpha() {
             self.follow(&self.row()).expect("the newest version");
@@ -117,8 +117,8 @@ fn the_encoding_is_fixed_and_no_other_command() {
     let command = PlacementCommand::Place { number, rule };
     let payload = command.encode();
     assert_eq!(payload[..], [6, 0x7e, 1, 1, 1, 2, b'e', b'u', 0, 0, 0, 0, 0]);
-    assert_eq!(PlacementCommand::decode(&payload), Some(command));
-    assert!(Command::decode(&payload).is_err() && !Command::is_limited_write(&payload));
+    assert_eq!(LogCommand::decode(&payload), Ok(LogCommand::Placement(command)));
+    assert!(!Command::is_limited_write(&payload));
 }
 
 #[test]

@@ -2,7 +2,8 @@
 //! later process reuses the ballot. Their number is bounded: endless campaigns indicate a bug in leader election
 //! (E2).
 
-use paxos::{Ballot, LeaseRelease, Message, message};
+use paxos::wire::Message;
+use paxos::{Ballot, LeaseRelease, message};
 
 use crate::node_index::NodeIndex;
 use crate::verification::checker::{CheckResult, ensure};

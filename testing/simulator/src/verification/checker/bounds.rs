@@ -1,6 +1,7 @@
 //! I19, bounds: queues and memory are bounded, and no process busy-loops.
 
-use paxos::{Record, Status, Write};
+use paxos::effect::Write;
+use paxos::{Record, Status};
 
 use crate::node_index::NodeIndex;
 use crate::plan::swarm::Plan;

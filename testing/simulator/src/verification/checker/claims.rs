@@ -1,7 +1,8 @@
 //! I2, claims: a value that a node reports or records as chosen is chosen (L5, C1, A9).
 //! `Claims` in the model.
 
-use paxos::{JournalEntry, Message, Record, Slot, Value, message};
+use paxos::wire::Message;
+use paxos::{JournalEntry, Record, Slot, Value, message};
 
 use crate::node_index::NodeIndex;
 use crate::verification::checker::{CheckResult, ensure};

@@ -1,7 +1,8 @@
 //! I7, evidence: every `Promise` and `Accepted` that a node sends is backed by its durable state at that moment, and a
 //! promise omits no vote (A1, A2, A3, L9). `PromiseImpliesDurable`, `AcceptedImpliesDurable` in the model.
 
-use paxos::{Ballot, JournalEntry, Message, Slot, Vote, message};
+use paxos::wire::Message;
+use paxos::{Ballot, JournalEntry, Slot, Vote, message};
 
 use crate::node_index::NodeIndex;
 use crate::verification::checker::{CheckResult, ensure};

@@ -1,7 +1,9 @@
 //! I18, membership: an incarnation that is in no configuration never promises or votes, and no other node asks it to
 //! (A6, A8).
 
-use paxos::{MemberId, Message, Record, Write};
+use paxos::effect::Write;
+use paxos::wire::Message;
+use paxos::{MemberId, Record};
 
 use crate::verification::checker::{CheckResult, ensure};
 use crate::verification::ledger::Ledger;

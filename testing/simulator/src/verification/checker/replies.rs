@@ -3,7 +3,7 @@
 //! order to respect real time, which [`real_time`](super::real_time) checks.
 
 use paxos::Slot;
-use storage::machine::CommandResult;
+use storage::machine::reply::CommandResult;
 
 use crate::verification::checker::{CheckResult, ensure};
 use crate::verification::reference::ReferenceStore;

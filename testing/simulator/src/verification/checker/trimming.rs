@@ -1,7 +1,8 @@
 //! I17, trimming: a journal is trimmed only up to the slot that the node's own state machine has flushed. A node's
 //! reports of what is flushed, locally or on all members, are correct (C4, A7).
 
-use paxos::{Message, Slot, message};
+use paxos::wire::Message;
+use paxos::{Slot, message};
 use quorum::NodeSet;
 
 use crate::node_index::NodeIndex;

@@ -1,7 +1,8 @@
 //! I13, the window: a leader proposes only in slots up to its announced chosen prefix plus `α` (L3 i). With fixed
 //! membership this only bounds resources; with membership changes, safety depends on it.
 
-use paxos::{Message, message};
+use paxos::message;
+use paxos::wire::Message;
 
 use crate::node_index::NodeIndex;
 use crate::verification::checker::{CheckResult, ensure};

@@ -7,7 +7,8 @@
 
 use std::time::Duration;
 
-use paxos::{Event as ReplicaEvent, Input, Outcome, RequestId, RiskWaivers, Slot};
+use paxos::effect::Input;
+use paxos::{Event as ReplicaEvent, Outcome, RequestId, RiskWaivers, Slot};
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeSet, Proposal, Role};
 use test_common::random::Random;
 

@@ -1,6 +1,6 @@
 //! The simulated applier: applies entries, flushes the state machine, and replies to clients.
 
-use paxos::Input;
+use paxos::effect::Input;
 
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;

@@ -6,9 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use control::abstention::Abstention;
 use control::vote_check::{LeaderView, VoteChecks};
-use paxos::{Input, LeaderQuery, Outcome, RequestId, RiskWaivers};
+use paxos::effect::Input;
+use paxos::{LeaderQuery, Outcome, RequestId, RiskWaivers};
 use quorum::{Configuration, NodeId, NodeSet};
-use storage::machine::{KvError, Reply};
+use storage::machine::KvError;
+use storage::machine::reply::Reply;
 
 use super::Cluster;
 use super::event::NodeEvent;
@@ -102,7 +104,7 @@ impl Cluster {
             }
             LogRequest::PollVoters => {
                 let (id, question) = (register(), Bytes::from_static(VOTE_CHECK));
-                self.step(host, Input::Ask { id, question, deadline });
+                self.step(host, Input::Query { id, question, deadline });
             }
             LogRequest::Reconfigure(configuration, waivers) => {
                 let id = register();
@@ -197,7 +199,7 @@ impl Cluster {
         for (inquirer, lags) in answers {
             let voting: NodeSet = (0..).zip(lags).filter_map(|(host, lag)| lag.map(|_| host)).collect();
             let answer = Bytes::copy_from_slice(&voting.bits().to_le_bytes());
-            self.step(host, Input::Told { inquirer, answer });
+            self.step(host, Input::QueryResponse { inquirer, answer });
         }
     }
 }

@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use paxos::message::{Canvass, CanvassReply, Heartbeat, Prepare};
-use paxos::{DiskWatermark, Envelope, MemberId, Message, Slot};
+use paxos::wire::{Envelope, Message};
+use paxos::{DiskWatermark, MemberId, Slot};
 use quorum::{Configuration, QuorumSystem};
 use storage::tables::MemoryTables;
 use test_common::random::Random;

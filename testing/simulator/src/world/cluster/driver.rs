@@ -7,7 +7,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use paxos::{DiskSpace, Envelope, Input, MemberId, Message, Outcome, Output, PeerPath, Slot, WriteId};
+use paxos::effect::{Input, Output};
+use paxos::wire::{Envelope, Message};
+use paxos::{DiskSpace, MemberId, Outcome, PeerPath, Slot, WriteId};
 
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
@@ -79,9 +81,12 @@ impl Cluster {
             } => self.on_read_snapshot(host, peer, snapshot, (from, count))?,
             NodeEvent::DiskSpace { enough } => {
                 let retention = (!enough).then(|| self.plan.full_disk_retention());
+                let now = self.now;
                 if let Some(process) = self.process(host) {
                     process.may_write = enough;
-                    process.replica.limit_peer_retention(retention);
+                    process
+                        .replica
+                        .handle_input(process.clock.read(now), Input::LimitPeerRetention(retention));
                 }
                 let room = if enough { DiskSpace::Ample } else { DiskSpace::Exhausted };
                 self.step(host, Input::Space(room));
@@ -92,7 +97,7 @@ impl Cluster {
             NodeEvent::DriverInputs if self.phase != RunPhase::Faults => {}
             NodeEvent::DriverInputs => self.on_driver_inputs(host),
             NodeEvent::Measure => self.on_measure(host),
-            NodeEvent::ConnectionLost { peer } => self.step(host, Input::Broken { node: peer.node() }),
+            NodeEvent::ConnectionLost { peer } => self.step(host, Input::MessagesLost { node: peer.node() }),
             NodeEvent::PortClosed { peer } => self.on_port_closed(host, peer),
             NodeEvent::Task(task) => self.on_task(host, task),
             NodeEvent::AnswerVoteChecks => self.answer_vote_checks(host),
@@ -263,7 +268,7 @@ impl Cluster {
     pub(super) fn drain(&mut self, host: NodeIndex) -> CheckResult {
         self.last_active = Some(host);
         let mut outputs = 0;
-        while let Some(output) = self.process(host).and_then(|process| process.replica.next_output()) {
+        while let Some(output) = self.process(host).and_then(|process| process.replica.poll_output()) {
             outputs += 1;
             let step = match &output {
                 Output::Write(_) => Some(CrashPoint::Queued),
@@ -435,6 +440,7 @@ impl Cluster {
                 self.on_replica_event(host, &note);
                 self.check_lease(host, &note)
             }
+            other => unreachable!("the driver must perform every output: {other:?}"),
         }
     }
 

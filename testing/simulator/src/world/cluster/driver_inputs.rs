@@ -1,7 +1,8 @@
-//! The inputs that a server gives its core beside [`Input`]: paused values, retained slots, scarce disk space, paths
+//! The optional inputs that a server gives its core: paused values, retained slots, scarce disk space, paths
 //! that are down, and what an earlier process has recorded.
 
-use paxos::{DiskSpace, Input, Replica, Slot};
+use paxos::effect::Input;
+use paxos::{DiskSpace, Replica, Slot, Time};
 
 use super::event::NodeEvent;
 use super::{Cluster, RunPhase};
@@ -10,15 +11,15 @@ use crate::verification::coverage::CoveragePoint;
 
 impl Cluster {
     /// Configures a new replica, before its first input.
-    pub(super) fn prepare_replica(&mut self, host: NodeIndex, replica: &mut Replica) {
+    pub(super) fn prepare_replica(&mut self, host: NodeIndex, replica: &mut Replica, now: Time) {
         if self.plan.is_older_build(host) {
-            replica.leave_old_window_open();
+            replica.handle_input(now, Input::LeaveOldWindowOpen);
         }
         if self.draws_driver_input(100) {
-            replica.assume_earlier_lease(self.plan.tuning.election_timeout * 2);
+            replica.handle_input(now, Input::EarlierLease(self.plan.tuning.election_timeout * 2));
         }
         if self.draws_driver_input(50) {
-            replica.assume_clock_difference(500_000);
+            replica.handle_input(now, Input::ClockDifference(500_000));
         }
     }
 
@@ -53,9 +54,14 @@ impl Cluster {
         let retained = Slot(self.random.driver.below(self.nodes[host.index()].flushed.0 + 1));
         let now = self.now;
         let Some(process) = self.process(host) else { return };
-        process.replica.retain_log_after(retains.then_some(retained));
+        process.replica.handle_input(
+            process.clock.read(now),
+            Input::RetainLogAfter(retains.then_some(retained)),
+        );
         for peer in down {
-            process.replica.on_path_down(process.clock.read(now), peer.node());
+            process
+                .replica
+                .handle_input(process.clock.read(now), Input::PathDown(peer.node()));
         }
         if process.may_write {
             self.step(
@@ -78,7 +84,9 @@ impl Cluster {
             return;
         };
         process.has_paused_values = is_paused;
-        process.replica.pause_values(is_paused);
+        process
+            .replica
+            .handle_input(process.clock.read(now), Input::PauseValues(is_paused));
         self.tally.coverage.hit(CoveragePoint::ValuesPaused);
         self.trace.line(|| format!("{now:?} {host} pauses values: {is_paused}"));
         self.step(host, Input::Tick);

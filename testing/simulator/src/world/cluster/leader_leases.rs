@@ -1,6 +1,7 @@
 //! Leader leases and leadership transfers: the administrator's requests, and the checks.
 
-use paxos::{Event as ReplicaEvent, Input, Replica, RequestId, Slot, TransferRejection};
+use paxos::effect::Input;
+use paxos::{Event as ReplicaEvent, Replica, RequestId, Slot, TransferRejection};
 use quorum::Epoch;
 use test_common::random::{Random, nanos};
 
@@ -33,7 +34,7 @@ impl Cluster {
             return Ok(());
         }
         let id = RequestId::non_command(0);
-        self.step(leader, Input::HandOver { id, to });
+        self.step(leader, Input::TransferLeadership { id, to });
         self.drain(leader)
     }
 

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use control::leadership::{LeadershipController, LeadershipView, NodeCondition, Speed, base_reluctance};
-use paxos::{Input, PREFERRED_SUCCESSOR, ReplicaRole, RequestId, Status};
+use paxos::effect::Input;
+use paxos::{PREFERRED_SUCCESSOR, ReplicaRole, RequestId, Status};
 use quorum::NodeSet;
 use storage::machine::{Command, KeyspaceChange};
 use test_common::random::{Random, RandomStream};
@@ -128,7 +129,7 @@ impl Cluster {
         }
         if actions.transfer.is_some() {
             let (id, to) = (RequestId::non_command(0), Some(PREFERRED_SUCCESSOR));
-            self.step(host, Input::HandOver { id, to });
+            self.step(host, Input::TransferLeadership { id, to });
         }
         self.drain(host)?;
         match new_home {

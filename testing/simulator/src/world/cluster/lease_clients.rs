@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use paxos::effect::Input;
 use paxos::mutant::Mutant as CoreMutant;
-use paxos::{CommandId, Input, LeaderQuery, Outcome, RenewalResult, Slot};
+use paxos::{CommandId, LeaderQuery, Outcome, RenewalResult, Slot};
 use storage::machine::auth::AuthChange;
-use storage::machine::{
-    Command, CommandResult, KvError, LeaseEvent, LeaseExpire, LeaseGrant, LeaseRevoke, LeaseTerm, Put, Reply,
-};
+use storage::machine::reply::{CommandResult, Reply};
+use storage::machine::{Command, KvError, LeaseEvent, LeaseExpire, LeaseGrant, LeaseRevoke, LeaseTerm, Put};
 
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
@@ -174,7 +174,7 @@ impl Cluster {
                 let id = self.oracle.on_request(process.boot, None);
                 process.tasks.insert(id.0, PendingTask { request, begun });
                 let deadline = process.clock.read(now) + timeout;
-                return self.step(host, Input::Ask { id, question, deadline });
+                return self.step(host, Input::Query { id, question, deadline });
             }
             TaskRequest::BeginTerm | TaskRequest::Expire(_) => return self.on_leader_task(host, request, begun),
         };
@@ -243,7 +243,9 @@ impl Cluster {
             return;
         };
         let shown = process.clock.read(now);
-        process.replica.on_logged_term(shown, process.lessor.term());
+        process
+            .replica
+            .handle_input(shown, Input::LoggedTerm(process.lessor.term()));
         process.lessor.lead(shown, process.leads);
         let begins = process
             .tasks
@@ -275,7 +277,7 @@ impl Cluster {
             RenewalResult::Later => "later",
         };
         let (inquirer, answer) = (question.inquirer, Bytes::from(answer));
-        self.step(host, Input::Told { inquirer, answer });
+        self.step(host, Input::QueryResponse { inquirer, answer });
     }
 
     /// Handles an outcome if it belongs to a pending task. Returns whether it does.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use paxos::effect::Input;
 use paxos::{Ballot, JournalEntry, Lessor, Options, RecoveredState, Replica, Time, WakeReason};
 use quorum::{Configuration, Incarnation};
 
@@ -121,8 +122,8 @@ impl Cluster {
         };
         let log_sizes = self.nodes[host.index()].disk.log_sizes(&recovered);
         let mut replica = Replica::new(options, recovered, self.random.process.next_u64(), origin);
-        replica.restore_log_sizes(log_sizes);
-        self.prepare_replica(host, &mut replica);
+        replica.handle_input(origin, Input::LogSizes(log_sizes));
+        self.prepare_replica(host, &mut replica, origin);
         let node = &mut self.nodes[host.index()];
         let doom = (node.crash_loop > 0).then(|| {
             node.crash_loop -= 1;

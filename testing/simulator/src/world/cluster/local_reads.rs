@@ -1,6 +1,8 @@
 //! Local reads: enables and disables them at each node, and checks the guarantee of every read lease.
 
-use paxos::{Input, Message, ReadLeaseOptions, ReadSource, Slot};
+use paxos::effect::Input;
+use paxos::wire::Message;
+use paxos::{ReadLeaseOptions, ReadSource, Slot};
 
 use crate::node_index::NodeIndex;
 use crate::verification::checker::{CheckResult, lease};
@@ -38,7 +40,7 @@ impl Cluster {
     pub(super) fn set_local_reads(&mut self, host: NodeIndex, everywhere: bool) {
         let Some(lending) = self.plan.local_reads else { return };
         self.nodes[host.index()].had_local_reads = true;
-        self.step(host, Input::ReadEverywhere(everywhere.then_some(lending.write_within)));
+        self.step(host, Input::LocalReads(everywhere.then_some(lending.write_within)));
         if let Some(mean) = lending.switch.filter(|_| self.phase == RunPhase::Faults) {
             let span = self
                 .random

@@ -5,7 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use paxos::{Input, MemberId, Status, Time};
+use paxos::effect::Input;
+use paxos::{MemberId, Status, Time};
 use quorum::{Configuration, NodeId, NodeSet};
 use storage::machine::{AdoptedPlacement, GoalRecord, Keyspaces, MaintenancePermits};
 
@@ -174,7 +175,7 @@ impl Cluster {
 
     /// V6: tells a running process which nodes have a maintenance permit.
     pub(crate) fn announce_permits(&mut self, host: NodeIndex, nodes: Vec<NodeId>) -> CheckResult {
-        self.step(host, Input::OnLeave(nodes));
+        self.step(host, Input::Maintenance(nodes));
         self.drain(host)
     }
 

@@ -1,8 +1,9 @@
 //! Sends messages. Each message is shown to the checkers before it enters the network.
 
 use bytes::Bytes;
-use paxos::extension::Extension;
-use paxos::{Envelope, Input, Message, MessagePriority};
+use paxos::MessagePriority;
+use paxos::effect::Input;
+use paxos::wire::{Envelope, Message};
 
 use super::transitions::message_filters::{FilterAction, MessageFilter};
 use crate::node_index::NodeIndex;
@@ -34,7 +35,7 @@ impl Cluster {
                 self.tally.coverage.hit(CoveragePoint::Relayed);
                 return Ok(());
             }
-            let message = relay.clone().into_message();
+            let message = relay.clone().into_inner();
             return self.check_sent(
                 host,
                 &Envelope {
@@ -43,7 +44,7 @@ impl Cluster {
                 },
             );
         }
-        if matches!(Extension::of(&envelope.message), Some(Extension::Endorsement(it)) if it.reader != envelope.from) {
+        if matches!(&envelope.message, Message::Endorsement(it) if it.reader != envelope.from) {
             self.tally.coverage.hit(CoveragePoint::Endorsed);
         }
         self.count_message(&envelope.message);
@@ -68,7 +69,7 @@ impl Cluster {
         }
         let frame = envelope.encode();
         self.trace.mix(digest(&frame));
-        let is_slowed = self.phase == RunPhase::Faults && envelope.message.urgency() == MessagePriority::Bulk;
+        let is_slowed = self.phase == RunPhase::Faults && envelope.message.priority() == MessagePriority::Bulk;
         let departure = if is_slowed {
             self.now + self.plan.bulk_delay()
         } else {

@@ -50,7 +50,8 @@ mod transitions;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use paxos::{Input, MemberId, Slot};
+use paxos::effect::Input;
+use paxos::{MemberId, Slot};
 use quorum::{Incarnation, NodeSet};
 use test_common::linearizable::History;
 use test_common::linearizable::register::Register;
@@ -434,7 +435,9 @@ impl Cluster {
         }
         let early = self.read_early.filter(|_| self.plan.has_mutant(Mutant::ClockReadEarly));
         if let Some(process) = self.process(host) {
-            process.replica.step(process.clock.read(early.unwrap_or(now)), input);
+            process
+                .replica
+                .handle_input(process.clock.read(early.unwrap_or(now)), input);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Observes a run: tracks the leader so that faults can target it, and counts coverage points.
 
-use paxos::{Ballot, Event as ReplicaEvent, Message, message};
+use paxos::wire::Message;
+use paxos::{Ballot, Event as ReplicaEvent, message};
 
 use crate::node_index::NodeIndex;
 use crate::verification::coverage::CoveragePoint;

@@ -1,6 +1,7 @@
 //! Reports of closed ports (rule E9): true ones after a crash, and false ones together with other faults.
 
 use control::leadership::min_successor_reluctance;
+use paxos::effect::Input;
 
 use crate::node_index::NodeIndex;
 use crate::verification::coverage::CoveragePoint;
@@ -51,7 +52,13 @@ impl Cluster {
         if let Some(process) = self.process(host) {
             let replica = &mut process.replica;
             let min_reluctance = min_successor_reluctance(peer.node(), replica.configuration().members(), &home);
-            replica.on_port_closed_with(process.clock.read(now), peer.node(), min_reluctance);
+            replica.handle_input(
+                process.clock.read(now),
+                Input::PortClosed {
+                    node: peer.node(),
+                    min_reluctance,
+                },
+            );
         }
     }
 }

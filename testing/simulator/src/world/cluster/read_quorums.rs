@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use paxos::extension::Extension;
-use paxos::{Envelope, MemberId, Message};
+use paxos::MemberId;
+use paxos::wire::{Envelope, Message};
 use quorum::{NodeSet, QuorumSystem};
 
 use super::Cluster;
@@ -32,14 +32,14 @@ impl Cluster {
             confirmations,
         } = &mut self.read_evidence;
         let (from, to, sent) = (envelope.from, envelope.to, requests.len());
-        match (&envelope.message, Extension::of(&envelope.message)) {
-            (Message::ReadIndex(request), _) => {
+        match &envelope.message {
+            Message::ReadIndex(request) => {
                 requests.entry((from, request.boot, request.batch)).or_insert(sent);
             }
-            (Message::HeartbeatAck(_), _) | (_, Some(Extension::Endorsement(_))) => {
+            Message::HeartbeatAck(_) | Message::Endorsement(_) => {
                 confirmations.insert((to, from), sent);
             }
-            (Message::ReadIndexReply(reply), _) if reply.result.is_ok() => {
+            Message::ReadIndexReply(reply) if reply.result.is_ok() => {
                 let Some(process) = &self.nodes[host.index()].process else {
                     return Ok(());
                 };

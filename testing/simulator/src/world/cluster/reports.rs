@@ -5,7 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use paxos::{Ballot, CommandId, Envelope, Message, Record, ReplicaRole, Slot, Value, Write};
+use paxos::effect::Write;
+use paxos::wire::{Envelope, Message};
+use paxos::{Ballot, CommandId, Record, ReplicaRole, Slot, Value};
 use quorum::{Epoch, NodeSet, QuorumSystem};
 
 use super::Cluster;

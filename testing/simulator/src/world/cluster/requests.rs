@@ -2,8 +2,9 @@
 
 use std::collections::VecDeque;
 
-use paxos::{CommandId, Input, Outcome, RequestId};
-use storage::machine::CommandResult;
+use paxos::effect::Input;
+use paxos::{CommandId, Outcome, RequestId};
+use storage::machine::reply::CommandResult;
 use test_common::linearizable::register::Reply;
 
 use crate::mutant::Mutant;
@@ -324,7 +325,7 @@ impl Cluster {
         };
         process
             .replica
-            .cancel(process.clock.read(self.now), &[RequestId(sequence)]);
+            .handle_input(process.clock.read(self.now), Input::Cancel(vec![RequestId(sequence)]));
         self.oracle.on_cancelled(CommandId {
             origin: host.node(),
             boot: process.number,

@@ -4,7 +4,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use paxos::{Input, MemberId, Output, Slot, SnapshotId};
+use paxos::effect::{Input, Output};
+use paxos::{MemberId, Slot, SnapshotId};
 use storage::snapshot::{MemorySink, SnapshotError, SnapshotOrigin, SnapshotSource, SnapshotStager, installed};
 use storage::tables::{MemorySnapshot, Tables};
 
@@ -240,6 +241,7 @@ impl Cluster {
         };
         let lacks_space = chunk.number == 0 && self.draws_driver_input(200);
         let doomed = (chunk.number == 0).then(|| self.draw_snapshot_crash()).flatten();
+        let now = self.now;
         let Some(process) = self.process(host) else {
             return Ok(());
         };
@@ -257,7 +259,9 @@ impl Cluster {
         }
         let taken = if lacks_space {
             transfers.staging = None;
-            process.replica.postpone_snapshot(chunk.snapshot);
+            process
+                .replica
+                .handle_input(process.clock.read(now), Input::PostponeSnapshot(chunk.snapshot));
             Err(StagingError::NoSpace)
         } else {
             transfers.stage(&chunk, &payload)

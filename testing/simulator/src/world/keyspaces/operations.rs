@@ -4,7 +4,7 @@
 use control::change_lock::{Announcement, LockDecision, LockSurvey};
 use control::view::ClusterView;
 use quorum::NodeSet;
-use storage::machine::Reply;
+use storage::machine::reply::Reply;
 
 use super::commands::{AdminCommand, CommandKind};
 use super::polling::{PollResult, ViewPoll};
@@ -230,7 +230,7 @@ impl MultiLogCluster {
 
     fn finish_operation(&mut self, operation: &Operation, response: &LogResponse) {
         self.log_control(|| format!("{operation:?} ends; successful: {}", response.is_success()));
-        if let (Operation::RequestPermit(holder), LogResponse::Applied(Ok(Reply::Leave { changed: true }))) =
+        if let (Operation::RequestPermit(holder), LogResponse::Applied(Ok(Reply::Permit { changed: true }))) =
             (operation, response)
         {
             self.schedule_maintenance(*holder);

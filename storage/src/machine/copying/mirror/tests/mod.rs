@@ -69,7 +69,7 @@ impl MirrorFixture {
         let reply = apply(&mut self.target, &command).result.expect("a reply");
         self.log.push(command);
         match reply {
-            Reply::Objection(objection) => Err(objection),
+            Reply::MirrorRejected(objection) => Err(objection),
             _ => Ok(()),
         }
     }

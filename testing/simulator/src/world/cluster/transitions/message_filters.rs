@@ -1,6 +1,7 @@
 //! Filters that drop or delay selected messages on arrival, so that they also affect the messages already in flight.
 
-use paxos::{Message, MessagePriority};
+use paxos::MessagePriority;
+use paxos::wire::Message;
 use quorum::NodeSet;
 use test_common::random::Random;
 
@@ -30,7 +31,7 @@ impl MessageKinds {
             Message::Accepted(_) | Message::Decided(_) => 2,
             Message::Accept(_) | Message::Relay(_) => 6,
             Message::HandOver(_) => 7,
-            _ => match message.urgency() {
+            _ => match message.priority() {
                 MessagePriority::Control => 3,
                 MessagePriority::Replication => 4,
                 MessagePriority::Bulk => 5,

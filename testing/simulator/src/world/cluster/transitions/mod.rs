@@ -11,7 +11,7 @@ pub(super) mod replacements;
 pub(super) mod waiting;
 
 use bytes::Bytes;
-use paxos::{Envelope, Message};
+use paxos::wire::{Envelope, Message};
 use test_common::random::{Random, RandomStream};
 
 use self::abstract_state::NodeState;

@@ -4,7 +4,9 @@
 //! a leader and forwards its clients' commands; its other messages are lost. When the node itself starts on the new disk,
 //! that is the replacement's next process.
 
-use paxos::{Envelope, Input, MemberId, Message, Options, Output, RecoveredState, Replica, Time};
+use paxos::effect::{Input, Output};
+use paxos::wire::{Envelope, Message};
+use paxos::{MemberId, Options, RecoveredState, Replica, Time};
 
 use crate::node_index::NodeIndex;
 use crate::verification::checker::CheckResult;
@@ -92,8 +94,8 @@ impl Cluster {
         let Some(Replacement { replica, clock, .. }) = self.replacements.get_mut(&host) else {
             return Ok(());
         };
-        replica.step(clock.read(self.now), input);
-        let outputs: Vec<_> = std::iter::from_fn(|| replica.next_output()).collect();
+        replica.handle_input(clock.read(self.now), input);
+        let outputs: Vec<_> = std::iter::from_fn(|| replica.poll_output()).collect();
         for output in outputs {
             if let Output::Send(envelope) = output
                 && matches!(envelope.message, Message::Forward(_))

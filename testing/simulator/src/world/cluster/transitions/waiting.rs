@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use paxos::{Ballot, Envelope, MemberId, Message, RejectionReason, ReplicaRole, Slot};
+use paxos::wire::{Envelope, Message};
+use paxos::{Ballot, MemberId, RejectionReason, ReplicaRole, Slot};
 
 use crate::node_index::NodeIndex;
 use crate::verification::checker::{CheckResult, ensure};
