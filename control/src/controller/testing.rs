@@ -55,7 +55,8 @@ impl TestLog {
             sequence: slot.0,
         });
         let entries = [Entry { slot, value }];
-        let applied = (self.machine).apply(&entries, |_| true, |_, answer| _ = answer.result.expect("accepted"));
+        let applied =
+            (self.machine).apply_entries(&entries, |_| true, |_, answer| _ = answer.result.expect("accepted"));
         applied.expect("memory does not fail");
     }
 

@@ -14,7 +14,7 @@ use paxos::{
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use storage::machine::{LogReferences, PlacementRule, RecoveryCommand};
+use storage::machine::{LogCommand, LogReferences, PlacementRule, RecoveryCommand};
 
 use super::KeyspaceVerdict::{NoLoss, NoReplica, PossibleLoss, Unaffected};
 use super::RecoveryPhase::{Finished, Installing};
@@ -243,13 +243,16 @@ fn epochs_and_placements_pass_those_that_other_logs_have_recorded() {
         for (slot, value) in &entries {
             match value {
                 Value::Reconfigure(change) => _ = known.apply_change(*slot, change).unwrap(),
-                Value::Commands(batch) => commands.extend(batch.iter().map(|it| RecoveryCommand::decode(&it.payload))),
+                Value::Commands(batch) => commands.extend(batch.iter().map(|it| LogCommand::decode(&it.payload))),
                 Value::Noop => {}
             }
         }
         assert_eq!(known.newest().epoch(), Epoch(epoch));
         assert_eq!(known.newest_from(), entries.last().unwrap().0.next());
-        assert_eq!(commands, [Some(RecoveryCommand::PossibleLoss { placements })]);
+        assert_eq!(
+            commands,
+            [Ok(LogCommand::Recovery(RecoveryCommand::PossibleLoss { placements }))]
+        );
     }
 }
 

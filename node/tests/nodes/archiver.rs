@@ -9,8 +9,8 @@ use proto::authpb::UserAddOptions;
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::{AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest};
 use status::{BackupStatus, NodeStatus};
-use storage::machine::Command;
 use storage::machine::auth::AuthChange;
+use storage::machine::{Command, LogCommand};
 
 use crate::support::admin::{move_leader, run_failing, run_ok, run_until};
 use crate::support::writer::Writers;
@@ -110,11 +110,12 @@ async fn archived_commands(bucket: &Bucket) -> Vec<Command> {
             .entries
         {
             if let paxos::Value::Commands(batch) = entry.value {
-                commands.extend(
-                    batch
-                        .iter()
-                        .map(|command| Command::decode(&command.payload).expect("valid")),
-                );
+                commands.extend(batch.iter().filter_map(|command| {
+                    match LogCommand::decode(&command.payload).expect("valid") {
+                        LogCommand::Store(command) => Some(command),
+                        _ => None,
+                    }
+                }));
             }
         }
     }

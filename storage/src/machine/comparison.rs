@@ -9,16 +9,12 @@ use super::rollback::UnfinishedSwitch;
 use super::{ApplyProgress, CompactionFilter, StateMachine, keys};
 use crate::tables::{LOCAL_PREFIX, ScanStep, Tables, TablesError, TablesSnapshot};
 
-/// The command that makes every replica hash its rows at the end of the command's slot. Its format is 0, so builds
-/// that do not know it reject it without an effect, and keep running.
-pub const HASH_COMMAND: &[u8] = b"\0hash";
-
 /// Receives the points at which a state can be compared. It is called on the thread that applies the entries.
 pub trait ApplyObserver: Send + Sync {
     /// Is called after every slot.
     fn on_digest(&self, slot: Slot, digest: u64);
 
-    /// Is called after a slot with a [`HASH_COMMAND`]. The tables are at exactly that slot until the call returns.
+    /// Is called after a slot with `LogCommand::Hash`. The tables are at exactly that slot until the call returns.
     fn on_hash_command(&self, slot: Slot);
 }
 

@@ -7,9 +7,10 @@ use engine::requests::RequestError;
 use engine::slow_requests::RequestStage;
 use engine::throttle::RequestCost;
 use storage::machine::auth::AuthChange;
+use storage::machine::reply::{CommandResult, Reply};
 use storage::machine::{
-    AlarmChange, Command, CommandResult, Compact, DeferredReads, DeleteRange, DeleteRangeReply, KvError, LeaseGrant,
-    LeaseRevoke, Put, PutReply, Reply, Revision, Txn, TxnReply, validate,
+    AlarmChange, Command, Compact, DeferredReads, DeleteRange, DeleteRangeReply, KvError, LeaseGrant, LeaseRevoke, Put,
+    PutReply, Revision, Txn, TxnReply, validate,
 };
 use tonic::Status;
 

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use paxos::{Batch, Value};
 use storage::machine::auth::{AuthChange, seal_secret};
-use storage::machine::{Command, GuardedCommand};
+use storage::machine::{Command, GuardedCommand, LogCommand};
 
 /// Returns `value` with its signing keys sealed, or `None` if it contains none.
 pub(super) fn seal_value(value: &Value) -> Option<Value> {
@@ -26,9 +26,12 @@ fn seal_payload(payload: &Bytes) -> Option<Bytes> {
     if Command::is_limited_write(payload) {
         return None;
     }
-    let sealed = match Command::decode(payload).ok()? {
+    let Ok(LogCommand::Store(command)) = LogCommand::decode(payload) else {
+        return None;
+    };
+    let sealed = match command {
         Command::Guarded(guarded) => Command::Guarded(GuardedCommand {
-            payload: seal_command(Command::decode(&guarded.payload).ok()?)?.encode(),
+            payload: seal_command(guarded.command()?)?.encode(),
             ..guarded
         }),
         command => seal_command(command)?,

@@ -159,7 +159,7 @@ impl Replay {
             // Any entry may end an import.
             let step = if self.is_importing() { &new[..1] } else { new };
             self.machine
-                .apply(step, |_| false, |_, _| {})
+                .apply_entries(step, |_| false, |_, _| {})
                 .map_err(|error| match error {
                     ApplyError::Newer { slot, .. } => {
                         let url = url.to_owned();

@@ -159,7 +159,7 @@ impl Keyspace {
     pub(super) fn apply(&mut self, value: Value) {
         let slot = self.machine.progress().applied.next();
         let entry = Entry { slot, value };
-        self.machine.apply([&entry], |_| false, |_, _| {}).unwrap();
+        self.machine.apply_entries([&entry], |_| false, |_, _| {}).unwrap();
         let mark = Mark::new(self.machine.progress(), time_of(slot.0));
         self.log.push((entry.value, mark));
     }

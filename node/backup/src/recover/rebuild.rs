@@ -157,7 +157,7 @@ fn apply_remaining_slots(
         let is_first_in_doubt = merge.verdict() == LossVerdict::PossibleLossAfter(Slot(slot.0 - 1));
         if !batch.is_empty() && (batch.len() == APPLY_BATCH_SLOTS || slot > last || is_first_in_doubt) {
             part.require_space(batch.iter().map(|entry: &Entry| entry.value.size() as u64).sum())?;
-            machine.apply(&batch, |_| false, |_, _| {})?;
+            machine.apply_entries(&batch, |_| false, |_, _| {})?;
             batch.clear();
         }
         if is_first_in_doubt {
@@ -166,7 +166,7 @@ fn apply_remaining_slots(
         if slot > last {
             if let Some(count) = to_skip.filter(|_| revisions == UncertainRevisions::SkipOtherSide) {
                 let value = Value::Commands(RecoveryCommand::skip_revisions_before(slot.0, count, &Batch::pack([])));
-                machine.apply([&Entry { slot, value }], |_| false, |_, _| {})?;
+                machine.apply_entries([&Entry { slot, value }], |_| false, |_, _| {})?;
             }
             return Ok(());
         }

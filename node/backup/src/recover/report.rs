@@ -8,10 +8,7 @@ use control::recovery::{LogMerge, LogRecord, SlotOutcome};
 use paxos::{Ballot, Slot, Value};
 use quorum::NodeId;
 use storage::RecoveredDisk;
-use storage::machine::{
-    AccessCommand, Command, DeletionCommand, GoalCommand, Op, PlacementCommand, PolicyCommand, RecoveryCommand,
-    RollbackCommand,
-};
+use storage::machine::{Command, LogCommand, Op};
 
 use super::{LostCluster, format_nodes, member_index};
 use crate::BackupSummary;
@@ -251,38 +248,30 @@ fn describe(value: &Value) -> String {
             for command in batch.iter() {
                 count += 1;
                 if named.len() < MAX_LISTED_KEYS {
-                    named.push(match Command::decode(&command.payload) {
-                        Ok(command) => describe_command(&command),
-                        Err(_) if command.payload == storage::machine::HASH_COMMAND => {
-                            "a comparison of replicas".to_owned()
-                        }
-                        Err(_) if GoalCommand::decode(&command.payload).is_some() => {
-                            "a change of the survival goal".to_owned()
-                        }
-                        Err(_) if PlacementCommand::decode(&command.payload).is_some() => {
-                            "a change of a placement".to_owned()
-                        }
-                        Err(_) if RollbackCommand::decode(&command.payload).is_some() => {
-                            "a step of a rollback".to_owned()
-                        }
-                        Err(_) if DeletionCommand::decode(&command.payload).is_some() => {
-                            "the deletion or purge of a keyspace".to_owned()
-                        }
-                        Err(_) if PolicyCommand::decode(&command.payload).is_some() => {
-                            "a change of the size limit or the client CA requirement".to_owned()
-                        }
-                        Err(_) if AccessCommand::decode(&command.payload).is_some() => {
-                            "a change of admin tokens or revoked certificates".to_owned()
-                        }
-                        Err(_) if RecoveryCommand::decode(&command.payload).is_some() => "a recovery".to_owned(),
-                        Err(error) => error.to_string(),
-                    });
+                    named.push(describe_payload(&command.payload));
                 }
             }
             let more = if count > named.len() { ", …" } else { "" };
             format!("{count} commands: {}{more}", named.join(", "))
         }
     }
+}
+
+fn describe_payload(payload: &bytes::Bytes) -> String {
+    let description = match LogCommand::decode(payload) {
+        Ok(LogCommand::Store(command)) => return describe_command(&command),
+        Ok(LogCommand::Hash) => "a comparison of replicas",
+        Ok(LogCommand::Goal(_)) => "a change of the survival goal",
+        Ok(LogCommand::Placement(_)) => "a change of a placement",
+        Ok(LogCommand::Rollback(_)) => "a step of a rollback",
+        Ok(LogCommand::Deletion(_)) => "the deletion or purge of a keyspace",
+        Ok(LogCommand::Policy(_)) => "a change of the size limit or the client CA requirement",
+        Ok(LogCommand::Access(_)) => "a change of admin tokens or revoked certificates",
+        Ok(LogCommand::Recovery(_)) => "a recovery",
+        Ok(_) => "an administrative command",
+        Err(error) => return error.to_string(),
+    };
+    description.to_owned()
 }
 
 fn describe_command(command: &Command) -> String {
@@ -315,7 +304,6 @@ fn describe_command(command: &Command) -> String {
         Command::Keyspace(_) => "a change of keyspaces".to_owned(),
         Command::Copy(_) => "a step of a restore or a migration".to_owned(),
         Command::Leave(_) => "a change of maintenance permits".to_owned(),
-        Command::Guarded(guarded) => Command::decode(&guarded.payload)
-            .map_or_else(|error| error.to_string(), |command| describe_command(&command)),
+        Command::Guarded(guarded) => describe_payload(&guarded.payload),
     }
 }

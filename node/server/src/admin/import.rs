@@ -8,8 +8,9 @@ use engine::peer_versions::{self, VersionError};
 use engine::requests::RequestError;
 use engine::throttle::RequestCost;
 use status::capacity::{CapacityError, LogCapacity};
+use storage::machine::reply::{CommandResult, Reply};
 use storage::machine::{
-    Alarm, Command, CommandResult, CopyChange, CopyStep, GuardedCommand, KvError, MirrorPage, MirrorStep, Reader, Reply,
+    Alarm, Command, CopyChange, CopyStep, GuardedCommand, KvError, LogCommand, MirrorPage, MirrorStep, Reader,
 };
 use storage::tables::{RocksTables, TablesError};
 use tokio::task::{JoinError, spawn_blocking};
@@ -69,7 +70,7 @@ pub(crate) fn read_info(log: &AdminState) -> Result<ImportInfo, ImportError> {
 
 /// Proposes one step. `payload` is its encoded command.
 pub(crate) async fn propose(log: &AdminState, payload: Bytes) -> Result<StepResponse, ImportError> {
-    let Ok(Command::Copy(CopyChange { source, step })) = Command::decode(&payload) else {
+    let Ok(LogCommand::Store(Command::Copy(CopyChange { source, step }))) = LogCommand::decode(&payload) else {
         return Err(ImportError::UnknownStep);
     };
     check_versions(log)?;
@@ -83,7 +84,7 @@ pub(crate) async fn propose(log: &AdminState, payload: Bytes) -> Result<StepResp
     let timeout = turn.as_ref().map_or(log.request_timeout, |turn| turn.remaining);
     let copied = match log.requests.propose(payload, timeout).await?.result? {
         Reply::Copy(copied) => *copied,
-        Reply::Objection(rejection) => return Ok(Err(rejection)),
+        Reply::MirrorRejected(rejection) => return Ok(Err(rejection)),
         other => unreachable!("{other:?} is not a reply to an import step"),
     };
     if let Some(event) = event(&step) {

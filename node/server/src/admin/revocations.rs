@@ -8,6 +8,7 @@ use control::node_access::{ALL_CERTIFICATES, Revocation, RevocationError, check_
 use control::view::DEFAULT_KEYSPACE;
 use engine::peer_versions::{self, VersionError};
 use engine::requests::RequestError;
+use storage::machine::reply::Reply;
 use storage::machine::{AccessCommand, AccessRecords, NodeRevocation};
 use transport::Transport;
 
@@ -91,7 +92,7 @@ impl RevocationAdmin {
         let applied = lock
             .hold_during(default.propose(command.encode(), COMMIT_TIMEOUT))
             .await?;
-        let took_effect = applied.result.is_ok_and(|reply| AccessCommand::took_effect(&reply));
+        let took_effect = applied.result == Ok(Reply::Access { changed: true });
         if !took_effect && matches!(command, AccessCommand::RevokeNode { .. }) {
             return Err(RevocationRequestError::TooMany);
         }

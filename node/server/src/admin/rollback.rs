@@ -6,7 +6,7 @@ use engine::capacity::admit_bulk_write;
 use engine::peer_versions::{self, VersionError};
 use engine::throttle::RequestCost;
 use status::NodeStatus;
-use storage::machine::{KeyspaceTombstone, RollbackCommand, RollbackStep};
+use storage::machine::{KeyspaceTombstone, LogCommand, RollbackCommand, RollbackStep};
 use tokio::task::spawn_blocking;
 use tracing::info;
 use transport::wire::ROLLBACK_SINCE;
@@ -33,7 +33,9 @@ pub(crate) async fn execute(log: &AdminState, payload: Option<Bytes>) -> Result<
 }
 
 async fn propose(log: &AdminState, payload: Bytes) -> Result<(), ImportError> {
-    let RollbackCommand { number, step, .. } = RollbackCommand::decode(&payload).ok_or(ImportError::UnknownStep)?;
+    let Ok(LogCommand::Rollback(RollbackCommand { number, step, .. })) = LogCommand::decode(&payload) else {
+        return Err(ImportError::UnknownStep);
+    };
     let mut turn = None;
     if let RollbackStep::Stage { page, .. } = &step {
         let (keys, bytes) = (page.versions.len() as u64, payload.len());

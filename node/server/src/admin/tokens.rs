@@ -12,6 +12,7 @@ use paxos::RejectionReason;
 use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
 use settings::token::{NAMED_TOKEN_PREFIX, TokenNameError, check_name};
+use storage::machine::reply::Reply;
 use storage::machine::{AccessCommand, AccessRecords, AdminRole, KvError, TokenRecord};
 use thiserror::Error;
 use transport::wire::ACCESS_RECORDS_SINCE;
@@ -224,7 +225,7 @@ pub(crate) async fn revoke(
 /// Proposes a command, and returns whether it took effect.
 async fn propose(default: &AdminState, command: AccessCommand) -> Result<bool, TokenChangeError> {
     let applied = default.requests.propose(command.encode(), default.request_timeout);
-    Ok(AccessCommand::took_effect(&applied.await?.result?))
+    Ok(applied.await?.result? == Reply::Access { changed: true })
 }
 
 #[cfg(test)]

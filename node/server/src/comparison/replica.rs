@@ -3,14 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use control::comparison::{ComparisonAction, ComparisonStatus, ComparisonView, RepairBlocker, Standing};
 use engine::comparison::LogComparison;
 use engine::requests::{RequestError, RequestHandle};
 use quorum::NodeId;
 use status::{NodeStatus, Role};
 use storage::Store;
-use storage::machine::HASH_COMMAND;
+use storage::machine::LogCommand;
 use tokio::task::spawn_blocking;
 use tracing::{debug, error, info, warn};
 use transport::wire::COMPARISON_SINCE;
@@ -78,7 +77,7 @@ impl LocalReplica {
         }
         match self
             .requests
-            .propose(Bytes::from_static(HASH_COMMAND), self.request_timeout)
+            .propose(LogCommand::Hash.encode(), self.request_timeout)
             .await
         {
             Ok(_) => self.comparison.wait_for_hash().await,
@@ -149,7 +148,7 @@ pub(crate) async fn request_hash(log: &AdminState) -> Result<u64, RequestError> 
     }
     let earliest = log.state.applied().0.max(before.hashed_slot) + 1;
     log.requests
-        .propose(Bytes::from_static(HASH_COMMAND), log.request_timeout)
+        .propose(LogCommand::Hash.encode(), log.request_timeout)
         .await?;
     let after = log.comparison.comparator().status();
     Ok(after.hashing_slot.unwrap_or(after.hashed_slot).max(earliest))

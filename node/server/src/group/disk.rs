@@ -7,14 +7,15 @@ use std::path::Path;
 use base::failure::{FatalError, during};
 use engine::driver::{CoreSender, MessageSender};
 use engine::guard::{keyspace_rejoin_instructions, rejoin_instructions};
-use paxos::{Configurations, Input, MemberId};
+use paxos::effect::Input;
+use paxos::{Configurations, MemberId};
 use prometheus::Registry;
 use resources::limits::check_start_limits;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::process::getuid;
 use settings::Settings;
-use storage::journal::{Identity, JournalHooks, OpenError};
+use storage::journal::{Identity, OpenError, WriterHooks};
 use storage::memory::MemoryBudget;
 use storage::{DirectoryStatus, Store, StoreError, StoreSettings};
 use tokio::sync::mpsc;
@@ -31,7 +32,7 @@ pub(crate) fn open(
     settings: &Settings,
     me: MemberId,
     bootstrap: bool,
-    hooks: JournalHooks,
+    hooks: WriterHooks,
     registry: &Registry,
     memory: &MemoryBudget,
 ) -> Result<Store, FatalError> {
@@ -66,7 +67,7 @@ pub(crate) fn open(
                 rejoin_instructions(me.node)
             )));
         }
-        // `Store::open` refuses an unfinished directory with a clear error.
+        // `Store::start` refuses an unfinished directory with a clear error.
         (DirectoryStatus::Something, _) | (DirectoryStatus::HalfMade, false) => {}
     }
     let mut store_settings = StoreSettings::default();
@@ -78,7 +79,7 @@ pub(crate) fn open(
     }
     // The garbage collector makes the claims.
     storage::tables::RocksTables::require_space_claims();
-    let store = Store::open_with_budget(dir, &identity, store_settings, hooks, registry, Some(memory))
+    let store = Store::start_with_budget(dir, &identity, store_settings, hooks, registry, Some(memory))
         .map_err(|error| open_failure(settings, &identity, &error))?;
     // The order matters. Save the configuration after creating the directory, so that its files have a recorded owner,
     // and before the node makes any promise.
@@ -167,9 +168,9 @@ pub(super) fn hooks(
     outbound: MessageSender,
     core: CoreSender,
     failed: mpsc::Sender<String>,
-) -> JournalHooks {
+) -> WriterHooks {
     let itself = core.clone();
-    JournalHooks {
+    WriterHooks {
         release: Box::new(move |envelopes| outbound.release(me, envelopes, &itself)),
         persisted: Box::new(move |write| core.send(Input::Persisted(write))),
         failed: Box::new(move |error| {

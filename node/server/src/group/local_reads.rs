@@ -7,7 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use paxos::{Input, LeaseOptions, ReadLeaseOptions};
+use paxos::effect::Input;
+use paxos::{LeaseOptions, ReadLeaseOptions};
 use settings::Settings;
 use settings::join::write_atomically;
 use storage::machine::Reader;
@@ -63,7 +64,7 @@ pub(super) async fn run(
             }
             continue;
         }
-        if core.send(Input::ReadEverywhere(write_within)).await.is_err() {
+        if core.send(Input::LocalReads(write_within)).await.is_err() {
             return;
         }
         told = write_within;

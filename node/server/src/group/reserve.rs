@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use engine::capacity::has_usable_reserve;
 use engine::requests::RequestHandle;
-use paxos::{DiskSpace, Input};
+use paxos::DiskSpace;
+use paxos::effect::Input;
 use status::DiskStatus;
 use status::capacity::needs_reserve;
 use tokio::sync::{mpsc, watch};

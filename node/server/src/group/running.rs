@@ -15,7 +15,7 @@ use prometheus::Registry;
 use settings::Settings;
 use status::DiskStatus;
 use storage::Store;
-use storage::journal::{Journal, JournalHealthCheck, JournalHooks};
+use storage::journal::{Journal, JournalHealthCheck, WriterHooks};
 use storage::machine::watch::OpenWatches;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, block_in_place};
@@ -52,7 +52,7 @@ impl Group {
         settings: Arc<Settings>,
         me: MemberId,
         registry: &Registry,
-        open: impl FnOnce(JournalHooks) -> Result<Store, FatalError>,
+        open: impl FnOnce(WriterHooks) -> Result<Store, FatalError>,
     ) -> Result<Group, FatalError> {
         let (failed, failures) = mpsc::channel::<String>(4);
         let core = CoreSender::default();

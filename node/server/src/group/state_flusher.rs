@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use base::task_pool::TaskHandle;
-use paxos::Input;
+use paxos::effect::Input;
 use storage::machine::{Flusher, Reader};
 use storage::tables::RocksTables;
 use tokio::sync::mpsc;

@@ -21,7 +21,7 @@ use bytes::Bytes;
 use engine::requests::RequestError;
 use paxos::RejectionReason;
 use status::capacity::CapacityError;
-use storage::machine::{Command, CopyStep, KvError, MirrorPage, MirrorStep};
+use storage::machine::{Command, CopyStep, KvError, LogCommand, MirrorPage, MirrorStep};
 use transport::frames::MAX_FRAME;
 
 use super::audit::AuditEntry;
@@ -79,7 +79,7 @@ async fn propose(
 
 /// Returns the action of a step that begins or ends an import. The many steps in between are not audited.
 fn audited_action(payload: &Bytes) -> Option<&'static str> {
-    let Ok(Command::Copy(change)) = Command::decode(payload) else {
+    let Ok(LogCommand::Store(Command::Copy(change))) = LogCommand::decode(payload) else {
         return None;
     };
     match change.step {

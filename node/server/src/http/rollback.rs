@@ -13,7 +13,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use status::capacity::CapacityError;
-use storage::machine::{KeyspaceTombstone, KvError, RollbackCommand, RollbackStep};
+use storage::machine::{KeyspaceTombstone, KvError, LogCommand, RollbackStep};
 
 use super::audit::AuditEntry;
 use super::import::{ErrorResponse, MAX_BODY_BYTES, render};
@@ -34,11 +34,11 @@ async fn execute(
     let payload: Option<Bytes> = request
         .command
         .map(|text| STANDARD.decode(text).unwrap_or_default().into());
-    match payload
-        .as_deref()
-        .and_then(RollbackCommand::decode)
-        .map(|command| command.step)
-    {
+    let step = match payload.as_ref().map(LogCommand::decode) {
+        Some(Ok(LogCommand::Rollback(command))) => Some(command.step),
+        _ => None,
+    };
+    match step {
         Some(RollbackStep::Begin { .. }) => audit.action("rollback.begin"),
         Some(RollbackStep::Commit { .. }) => audit.action("rollback.commit"),
         Some(RollbackStep::Close) => audit.action("rollback.close"),

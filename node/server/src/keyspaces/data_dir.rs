@@ -206,7 +206,7 @@ mod tests {
         let payload = Command::Keyspace(KeyspaceChange::Create(keyspace)).encode();
         let value = Value::Commands(Batch::pack(&[Logged { id, payload }]));
         let entry = Entry { slot: Slot(1), value };
-        let applied = machine.apply(&[entry], |_| false, |_, _| {});
+        let applied = machine.apply_entries(&[entry], |_| false, |_, _| {});
         applied.expect("memory does not fail");
         machine.reader().keyspaces().catalogue["orders"].clone()
     }

@@ -20,7 +20,7 @@ use paxos::MemberId;
 use resources::limits::MAX_CONCURRENT_OPENS;
 use settings::Settings;
 use settings::keyspace::KeyspaceRecord;
-use storage::machine::{Command, DeletionCommand, Keyspace, KeyspaceChange, Keyspaces};
+use storage::machine::{Command, DeletionCommand, Keyspace, KeyspaceChange, Keyspaces, LogCommand};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinHandle, JoinSet, block_in_place};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
@@ -359,9 +359,9 @@ impl KeyspaceSupervisor {
 
     /// Returns the audit event for `command` if it purges a keyspace.
     fn describe_purge(&self, command: &Bytes) -> Option<Event> {
-        let number = match (DeletionCommand::decode(command), Command::decode(command)) {
-            (Some(DeletionCommand::Purge { number, .. }), _)
-            | (_, Ok(Command::Keyspace(KeyspaceChange::Purge { number }))) => number,
+        let number = match LogCommand::decode(command).ok()? {
+            LogCommand::Deletion(DeletionCommand::Purge { number, .. })
+            | LogCommand::Store(Command::Keyspace(KeyspaceChange::Purge { number })) => number,
             _ => return None,
         };
         let keyspaces = self.shared.default.current_state.keyspaces()?;

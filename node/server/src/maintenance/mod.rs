@@ -31,7 +31,8 @@ use paxos::{Slot, Time};
 use quorum::NodeId;
 use status::capacity::commits_on_reserve;
 use status::{MemberStatus, NodeStatus};
-use storage::machine::{Command, MaintenancePermits, PermitChange, PermitKind, Reply};
+use storage::machine::reply::Reply;
+use storage::machine::{Command, MaintenancePermits, PermitChange, PermitKind};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{info, warn};
@@ -294,7 +295,7 @@ impl MaintenanceManager {
         // Publish at once: a node that got its permit transfers leadership next, and must know which other nodes are in
         // maintenance.
         self.publish();
-        Ok(applied.result == Ok(Reply::Leave { changed: true }))
+        Ok(applied.result == Ok(Reply::Permit { changed: true }))
     }
 
     /// Reads the permits linearizably, so that they include every acknowledged change.

@@ -10,7 +10,7 @@ use paxos::{Configurations, ReadLeaseOptions};
 use prometheus::Registry;
 use settings::Settings;
 use settings::keyspace::{DEFAULT, KeyspaceRecord};
-use storage::journal::{Journal, JournalHooks};
+use storage::journal::{Journal, WriterHooks};
 use storage::machine::Reader;
 use storage::tables::RocksTables;
 use storage::{DirectoryStatus, Store};
@@ -131,7 +131,7 @@ impl RecoveryService {
 
     fn open_store(&self, settings: &Settings) -> ReplicaResult<Store> {
         // Without a core there are no messages, and each write returns its own error.
-        let hooks = JournalHooks {
+        let hooks = WriterHooks {
             release: Box::new(drop),
             persisted: Box::new(drop),
             failed: Box::new(drop),

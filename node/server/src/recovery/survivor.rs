@@ -165,7 +165,7 @@ impl RecoveryService {
             let (guard, trim) = (self.state.lock().await, installation.trim.map(Slot));
             guard.participant().check_installing(attempt, log)?;
             self.with_replica(&guard, replica, |open| {
-                Ok(open.journal.write_and_wait(trim, records)?)
+                Ok(open.journal.append_and_wait(trim, records)?)
             })
             .await
         };

@@ -12,6 +12,7 @@ use engine::metrics::RenewalMetrics;
 use engine::peer_versions;
 use engine::requests::RequestHandle;
 use status::NodeStatus;
+use storage::machine::reply::Reply;
 use storage::machine::{ClientCaRequirement, PolicyCommand};
 use tokio::sync::watch;
 use tokio::task::block_in_place;
@@ -140,7 +141,7 @@ impl RequirementTask {
         let command = PolicyCommand::ReplaceClientCa { expected, new }.encode();
         let proposal = self.log.propose(command, self.check.settings.timing.request_timeout);
         match event.during(proposal).await {
-            (event, Ok(applied)) if applied.result.as_ref().is_ok_and(PolicyCommand::took_effect) => {
+            (event, Ok(applied)) if applied.result == Ok(Reply::Policy { changed: true }) => {
                 event.record(Outcome::Succeeded);
             }
             (event, Err(engine::requests::RequestError::Unknown(_))) => event.record(Outcome::Unknown),

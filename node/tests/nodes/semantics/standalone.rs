@@ -12,16 +12,16 @@ use bytes::Bytes;
 use engine::leases::{self, LeaseHandle, LeaseTable};
 use engine::metrics::{ApiMetrics, LeaseMetrics, WatchMetrics};
 use engine::requests::{self, RequestInbox};
-use paxos::{
-    Ballot, Batch, Command, CommandId, Entry, Input, LeaderQuery, MemberId, Outcome, QueryOrigin, Slot, Value,
-};
+use paxos::effect::Input;
+use paxos::{Ballot, Batch, Command, CommandId, Entry, LeaderQuery, MemberId, Outcome, QueryOrigin, Slot, Value};
 use quorum::{Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 use status::{ConfigurationStatus, NodeStatus};
 use storage::machine::auth::{AuthChange, AuthState};
+use storage::machine::reply::CommandResult;
 use storage::machine::watch::WatchLimits;
 use storage::machine::{
-    self, Alarms, CommandResult, DeferredReads, GuardedCommand, Page, Range, RangeSummary, ReadError, Reader,
-    ReplyPages, RequestLimits, Revision, StateMachine, StillWanted, StoreHash, Txn, TxnReply,
+    self, Alarms, DeferredReads, GuardedCommand, Page, Range, RangeSummary, ReadError, Reader, ReplyPages,
+    RequestLimits, Revision, StateMachine, StillWanted, StoreHash, Txn, TxnReply,
 };
 use storage::snapshot::{CHUNK_BYTES, SnapshotOrigin, SnapshotSource};
 use storage::tables::{MemoryTables, TablesError};
@@ -186,7 +186,7 @@ impl InstantLog {
         let entry = Entry { slot: self.slot, value };
         let mut answer = None;
         self.machine
-            .apply(&[entry], |_| true, |_, applied| answer = Some(applied))
+            .apply_entries(&[entry], |_| true, |_, applied| answer = Some(applied))
             .expect("memory does not fail");
         self.keeper.apply_changes(&self.machine.take_lease_events());
         answer
@@ -230,7 +230,7 @@ async fn serve(mut inbox: RequestInbox, mut log: InstantLog, keeper: Arc<LeaseTa
                     inbox.waiters.applied(id, applied);
                 }
             }
-            Input::Ask { id, question, .. } => {
+            Input::Query { id, question, .. } => {
                 let me = MemberId {
                     node: BALLOT.leader,
                     incarnation: Incarnation(1),

@@ -8,8 +8,8 @@ use super::*;
 use crate::machine::auth::AuthChange;
 use crate::machine::testing::{apply_payload, reopened};
 use crate::machine::{
-    Alarm, AlarmChange, Command, CommandDecodeError, Compact, DeleteRange, GcLimits, KeyspaceChange, LeaseGrant,
-    LeaseRevoke, LeaseTerm, Put, Reader, RollbackCommand, RollbackStep,
+    Alarm, AlarmChange, Command, Compact, DeleteRange, GcLimits, KeyspaceChange, LeaseGrant, LeaseRevoke, LeaseTerm,
+    LogCommand, Put, Reader, RollbackCommand, RollbackStep,
 };
 use crate::tables::{MemoryTables, TableBatch};
 
@@ -123,8 +123,8 @@ fn every_replicated_row_counts_but_no_garbage_or_local_row() {
 
 #[test]
 fn a_build_without_the_command_reaches_the_same_state() {
-    let command = Bytes::from_static(HASH_COMMAND);
-    assert_eq!(Command::decode(&command), Err(CommandDecodeError::Malformed));
+    let command = LogCommand::Hash.encode();
+    assert_eq!(command[0], 0, "no build stops at format 0");
     let mut older = machine_after(&[]);
     assert!(apply_payload(&mut older, "\0unknown".into()).result.is_err());
     assert_eq!(hash(&older.reader()), hash(&machine_after(&[command]).reader()));
@@ -146,7 +146,7 @@ impl ApplyObserver for Recorder {
 fn batching_affects_neither_digests_nor_hashes() {
     for position in 0..script().len() {
         let mut payloads = script();
-        payloads.insert(position, Bytes::from_static(HASH_COMMAND));
+        payloads.insert(position, LogCommand::Hash.encode());
         let mut expected =
             Vec::from_iter((1..=payloads.len()).map(|end| machine_after(&payloads[..end]).progress().digest));
         expected.insert(position + 1, hash(&machine_after(&payloads[..=position]).reader()));
@@ -164,7 +164,7 @@ fn batching_affects_neither_digests_nor_hashes() {
         let mut machine = machine_after(&[]);
         let recorder = Arc::new(Recorder(machine.reader(), Mutex::default()));
         machine.set_observer(recorder.clone());
-        machine.apply(&entries, |_| false, |_, _| {}).expect("memory");
+        machine.apply_entries(&entries, |_| false, |_, _| {}).expect("memory");
         assert_eq!(*recorder.1.lock().unwrap(), expected, "position {position}");
     }
 }

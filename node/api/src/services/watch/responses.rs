@@ -154,7 +154,7 @@ mod tests {
                 slot: Slot(slot),
                 value,
             };
-            let applied = machine.apply(&[entry], |_| false, |_, _| {});
+            let applied = machine.apply_entries(&[entry], |_| false, |_, _| {});
             applied.expect("memory does not fail");
         }
         let mut hub = machine.hub(watch::WatchLimits::default());

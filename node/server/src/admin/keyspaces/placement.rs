@@ -10,7 +10,8 @@ use quorum::{Configuration, Member};
 use serde_json::{Value, json};
 use settings::keyspace::DEFAULT;
 use status::{NodeStatus, SystemChooser};
-use storage::machine::{Keyspace, KeyspaceChange, Keyspaces, PlacementBackup, PlacementCommand, PlacementRule, Reply};
+use storage::machine::reply::Reply;
+use storage::machine::{Keyspace, KeyspaceChange, Keyspaces, PlacementBackup, PlacementCommand, PlacementRule};
 use transport::wire::PLACEMENT_SINCE;
 
 use super::home::check_home;

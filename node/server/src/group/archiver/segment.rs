@@ -6,7 +6,7 @@ use archive::{History, Mark, SegmentBuilder, SegmentName};
 use bytes::Bytes;
 use paxos::{Slot, Value};
 use storage::journal::LoadError;
-use storage::machine::{Command, HASH_COMMAND};
+use storage::machine::{Command, LogCommand};
 
 use super::destination::exists;
 use super::error::ArchiverError;
@@ -38,10 +38,10 @@ fn is_idle(value: &Value) -> bool {
     match value {
         Value::Noop => true,
         Value::Reconfigure(_) => false,
-        Value::Commands(batch) => batch.iter().all(|command| match Command::decode(&command.payload) {
-            Ok(Command::Txn(txn)) => txn.is_read_only(),
-            Ok(Command::LeaseTerm(_)) => true,
-            _ => command.payload == HASH_COMMAND,
+        Value::Commands(batch) => batch.iter().all(|command| match LogCommand::decode(&command.payload) {
+            Ok(LogCommand::Store(Command::Txn(txn))) => txn.is_read_only(),
+            Ok(LogCommand::Store(Command::LeaseTerm(_)) | LogCommand::Hash) => true,
+            _ => false,
         }),
     }
 }

@@ -13,7 +13,8 @@ use control::leadership::{
 use engine::drain::TRANSFER_TIMEOUT;
 use engine::requests::RequestHandle;
 use engine::slow_node::{Candidate, SlowNodeMonitor};
-use paxos::{Input, PREFERRED_SUCCESSOR};
+use paxos::PREFERRED_SUCCESSOR;
+use paxos::effect::Input;
 use quorum::{Member, NodeId};
 use settings::Settings;
 use settings::keyspace::DEFAULT;

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use base::timer::coalesced;
 use control::controller::{Actions, Blocker, ControllerTimings, LeaderView, LogController, MemberSource};
-use paxos::Input;
+use paxos::effect::Input;
 use quorum::{Epoch, Member};
 use status::Role;
 use storage::machine::Reader;

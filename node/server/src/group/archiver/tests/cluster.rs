@@ -18,8 +18,8 @@ use settings::{Settings, SettingsLayers};
 use status::{BackupStatus, MemberStatus, NodeStatus, Role};
 use storage::journal::LoadError;
 use storage::machine::{
-    AdoptedPlacement, ApplyProgress, Command, KeyspaceChange, Keyspaces, PlacementBackup, PlacementRule, Put,
-    StateMachine, Txn,
+    AdoptedPlacement, ApplyProgress, Command, KeyspaceChange, Keyspaces, LogCommand, PlacementBackup, PlacementRule,
+    Put, StateMachine, Txn,
 };
 use storage::snapshot::{MemorySink, SnapshotStager};
 use storage::tables::MemoryTables;
@@ -93,7 +93,7 @@ impl Log {
             slot: self.machine.progress().applied.next(),
             value,
         };
-        self.machine.apply([&entry], |_| false, |_, _| {}).unwrap();
+        self.machine.apply_entries([&entry], |_| false, |_, _| {}).unwrap();
         self.entries.push((entry.value, time, self.machine.progress()));
         (0..2).for_each(|node| self.sample(node, false));
     }
@@ -235,8 +235,8 @@ impl Replica for SimulatedReplica {
     }
 
     fn propose(&self, command: Bytes) -> BoxFuture<'_, Result<(), ArchiverError>> {
-        match Command::decode(&command) {
-            Ok(Command::Keyspace(KeyspaceChange::Follow { cluster })) => {
+        match LogCommand::decode(&command) {
+            Ok(LogCommand::Store(Command::Keyspace(KeyspaceChange::Follow { cluster }))) => {
                 assert!(cluster.0 > self.log().history, "the state machine rejects a smaller ID");
                 self.log().history = cluster.0;
             }

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use control::recovery::{Installation, NodeReport, Participant, ProbeResponse, ReplicaSummary, Request};
-use paxos::{Record, Write, WriteId};
+use paxos::effect::Write;
+use paxos::{Record, WriteId};
 use quorum::NodeId;
 
 use super::{LOG, OutageEvent, hosts};

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use control::recovery::{Coordinator, Installation, KeyspaceOutcome, KeyspaceVerdict, RecoveryPhase, Step};
 use paxos::{Batch, Record, Slot, Value};
 use quorum::NodeSet;
-use storage::machine::RecoveryCommand;
+use storage::machine::{LogCommand, RecoveryCommand};
 
 use super::hosts;
 use crate::node_index::NodeIndex;
@@ -48,8 +48,8 @@ impl PlannedLog {
 /// R20: returns the vote from which a recovery has made `value`, if it has added a command to it.
 fn original_vote(value: &Value) -> Option<Value> {
     let Value::Commands(batch) = value else { return None };
-    let first = RecoveryCommand::decode(&batch.iter().next()?.payload)?;
-    let is_marked = matches!(first, RecoveryCommand::SkipRevisions { .. });
+    let first = LogCommand::decode(&batch.iter().next()?.payload).ok()?;
+    let is_marked = matches!(first, LogCommand::Recovery(RecoveryCommand::SkipRevisions { .. }));
     is_marked.then(|| Value::Commands(Batch::pack(&Vec::from_iter(batch.iter().skip(1)))))
 }
 
