@@ -93,9 +93,9 @@ impl Replica {
             self.cx.event(Event::Called(ballot));
         }
         // L2: one Prepare covers every slot above the chosen prefix. It goes to this node's own acceptor as well.
-        let mut everybody = self.cx.peers();
-        everybody.push(self.cx.me());
-        let prepares = everybody
+        let mut all_members = self.cx.peers();
+        all_members.push(self.cx.me());
+        let prepares = all_members
             .into_iter()
             .filter_map(|to| Some(self.cx.envelope(to, self.prepare(to, ballot, from, release)?)))
             .collect::<Vec<_>>();

@@ -137,14 +137,14 @@ impl ClockRate {
 
     /// Keeps a new baseline sample every [`BASELINE_INTERVAL`]. Returns whether such an interval has ended.
     fn advance_baselines(&mut self, reading: ClockSample) -> bool {
-        let rested = |mark: ClockSample| reading.sent.since(mark.arrived) >= BASELINE_INTERVAL;
+        let is_old = |mark: ClockSample| reading.sent.since(mark.arrived) >= BASELINE_INTERVAL;
         match self.baselines {
             [None, _] => {
                 self.baselines[0] = Some(reading);
                 return false;
             }
-            [Some(older), None] if rested(older) => self.baselines[1] = Some(reading),
-            [_, Some(newer)] if rested(newer) => self.baselines = [Some(newer), Some(reading)],
+            [Some(older), None] if is_old(older) => self.baselines[1] = Some(reading),
+            [_, Some(newer)] if is_old(newer) => self.baselines = [Some(newer), Some(reading)],
             _ => return false,
         }
         true

@@ -111,7 +111,7 @@ impl<T: Field> Field for Result<T, RejectionReason> {
         self.is_ok().put(out);
         match self {
             Ok(item) => item.put(out),
-            Err(refusal) => refusal.put(out),
+            Err(reason) => reason.put(out),
         }
     }
     fn read(input: &mut Bytes) -> Result<Self, CodecError> {
@@ -135,8 +135,8 @@ impl Field for RejectionReason {
             RejectionReason::Change(_) => 6,
         };
         tag.put(out);
-        if let RejectionReason::Change(objection) = self {
-            objection.put(out);
+        if let RejectionReason::Change(rejection) = self {
+            rejection.put(out);
         }
     }
     fn read(input: &mut Bytes) -> Result<Self, CodecError> {
@@ -364,8 +364,8 @@ impl Configurations {
 impl DiskWatermark {
     /// Encodes the watermarks of several members for the journal.
     #[must_use]
-    pub fn encode_all(extents: &[(MemberId, DiskWatermark)]) -> Bytes {
-        Encoder::contiguous(|out| extents.to_vec().put(out))
+    pub fn encode_all(watermarks: &[(MemberId, DiskWatermark)]) -> Bytes {
+        Encoder::contiguous(|out| watermarks.to_vec().put(out))
     }
 
     /// Decodes the result of [`DiskWatermark::encode_all`].

@@ -96,7 +96,7 @@ impl Context {
     /// join configuration instead.
     pub(crate) fn peers(&self) -> Vec<MemberId> {
         let mut peers = match self.join_configuration() {
-            Some(guide) => guide.members().iter().map(MemberId::of).collect(),
+            Some(configuration) => configuration.members().iter().map(MemberId::of).collect(),
             None => self.configurations.member_ids(),
         };
         let me = self.me();

@@ -331,8 +331,8 @@ impl LeaderContext<'_> {
             return None;
         }
         let full = self.proposals.fills_batch(self.cx);
-        let rested = self.leading.last_opened.is_none_or(|at| now.since(at) >= interval);
-        if self.leading.unchosen >= eager && !full && !rested {
+        let is_due = self.leading.last_opened.is_none_or(|at| now.since(at) >= interval);
+        if self.leading.unchosen >= eager && !full && !is_due {
             return None;
         }
         self.leading.last_opened = Some(now);

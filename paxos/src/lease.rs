@@ -141,11 +141,11 @@ impl LeaseState {
     /// node's waiting period after a restart is refused (D4).
     pub(crate) fn grant(&mut self, cx: &Context, ballot: Ballot, round: u64, span: Duration) -> bool {
         let Some(own) = cx.lease() else { return false };
-        let outbid = self.grant.is_some_and(|grant| {
+        let is_superseded = self.grant.is_some_and(|grant| {
             let runs = grant.ballot != ballot && grant.until > cx.now;
             grant.ballot > ballot || (runs && !mutated(Mutant::GrantReplaced))
         });
-        if span.is_zero() || span > own.duration || outbid {
+        if span.is_zero() || span > own.duration || is_superseded {
             return false;
         }
         let until = cx.now + span;

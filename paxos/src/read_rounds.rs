@@ -203,7 +203,7 @@ impl LeaderContext<'_> {
         if self.leading.rounds.waiting.is_empty() || now < self.leading.rounds.deadline(interval) {
             return;
         }
-        let askers = core::mem::take(&mut self.leading.rounds.waiting);
+        let requesters = core::mem::take(&mut self.leading.rounds.waiting);
         // D2: reads must wait for the slots that phase 1 recovered, and for those that a witness may know to be chosen
         // (C5).
         let mut prefix = chosen.max(self.leading.max_visible());
@@ -216,7 +216,7 @@ impl LeaderContext<'_> {
             number,
             prefix,
             epoch,
-            waiters: askers,
+            waiters: requesters,
         });
         if early {
             return self.confirm_rounds();

@@ -398,7 +398,7 @@ impl Replica {
         let witnesses = core::mem::take(&mut relay.witnesses);
         match relay.into_inner() {
             Message::Accept(accept) => self.on_accept(from, accept, &witnesses),
-            said => self.on_message(from, said),
+            message => self.on_message(from, message),
         }
     }
 }

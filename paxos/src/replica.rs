@@ -106,7 +106,7 @@ impl Replica {
         }
         let configurations = recovered.configurations;
         let configurations = configurations.unwrap_or_else(|| Configurations::new(options.genesis.clone()));
-        let extent = DiskWatermark {
+        let watermark = DiskWatermark {
             promised: recovered.promised,
             chosen: recovered.recorded,
         };
@@ -117,7 +117,7 @@ impl Replica {
             succession: FollowerTransferState::default(),
             storage_wait: StorageWait::default(),
             reconfiguration: Reconfiguration::new(&configurations, options.genesis.epoch(), recovered.chosen),
-            watermarks: Watermarks::new(extent, recovered.heard),
+            watermarks: Watermarks::new(watermark, recovered.heard),
             leases: LeaseState::new(&options, now),
             freshness: Freshness::default(),
             leader_clock: LeaderClock::default(),
@@ -275,19 +275,19 @@ impl Replica {
         // If the sender's epoch is newer than any that this node knows, the sender may be a member of that newer
         // configuration.
         let newer = epoch > self.cx.configurations.newest().epoch();
-        let usurped = message.leader_ballot().is_some_and(|ballot| ballot.leader != from.node);
-        let here = self.cx.options.me;
-        let meant = to == here || (to.node == here.node && mutated(Mutant::EarlierLivesCounted));
-        let meant = cluster == self.cx.options.cluster && meant;
+        let is_foreign_ballot = message.leader_ballot().is_some_and(|ballot| ballot.leader != from.node);
+        let me = self.cx.options.me;
+        let is_for_me = to == me || (to.node == me.node && mutated(Mutant::EarlierLivesCounted));
+        let is_for_me = cluster == self.cx.options.cluster && is_for_me;
         let known = self.cx.configurations.knows(from) || newer;
         if let Message::Retired(message::Retired { epoch }) = message
-            && meant
+            && is_for_me
         {
             return self.on_retired(epoch);
         }
-        if !known || !meant || stale || usurped {
+        if !known || !is_for_me || stale || is_foreign_ballot {
             self.cx.event(Event::Misaddressed(from));
-            if meant && !known {
+            if is_for_me && !known {
                 self.respond_to_non_member(from, epoch);
             }
             return;
@@ -298,7 +298,7 @@ impl Replica {
     /// Dispatches a message to its handler.
     pub(crate) fn on_message(&mut self, from: MemberId, message: Message) {
         match message {
-            Message::Canvass(canvass) => self.on_pre_vote(from, canvass),
+            Message::Canvass(request) => self.on_pre_vote(from, request),
             Message::CanvassReply(reply) => self.on_pre_vote_reply(from, reply),
             Message::Prepare(prepare) => {
                 self.watermarks.on_remembered(&mut self.cx, from, prepare.remembered);

@@ -84,12 +84,12 @@ impl LeaderState {
     /// R6: notifies the removed members again that they may stop.
     pub(crate) fn resend_retired(&mut self, cx: &mut Context) {
         let epoch = cx.configurations.newest().epoch();
-        let farewells = &mut self.removals.notices;
-        farewells.retain(|_, left| {
+        let removal_notices = &mut self.removals.notices;
+        removal_notices.retain(|_, left| {
             *left -= 1;
             *left > 0
         });
-        for member in farewells.keys().copied().collect::<Vec<_>>() {
+        for member in removal_notices.keys().copied().collect::<Vec<_>>() {
             cx.send(member, Message::Retired(message::Retired { epoch }));
         }
     }

@@ -350,17 +350,17 @@ mod tests {
     /// Corrupts the middle of every SST file in a directory, while the store has it open.
     fn corrupt_files(dir: &Path) {
         use std::os::unix::fs::FileExt;
-        let mut spoilt = 0;
+        let mut corrupted = 0;
         for file in std::fs::read_dir(dir).expect("the directory") {
             let path = file.expect("a file").path();
             if path.extension().is_some_and(|extension| extension == "sst") {
                 let file = std::fs::File::options().write(true).open(&path).expect("a file");
                 let middle = file.metadata().expect("a file").len() / 2;
                 file.write_all_at(&[0x5a; 64], middle).expect("writable");
-                spoilt += 1;
+                corrupted += 1;
             }
         }
-        assert!(spoilt > 0, "there are sorted files in {}", dir.display());
+        assert!(corrupted > 0, "there are sorted files in {}", dir.display());
     }
 
     #[test]
@@ -385,18 +385,18 @@ mod tests {
         let work = Scrubber { parts };
         corrupt_files(&dir.path().join("state"));
         work.report_failure(failing_pass(&work));
-        let said = failures.try_recv().expect("the failure is reported");
+        let message = failures.try_recv().expect("the failure is reported");
         assert!(
-            said.contains("the state in") && said.contains("fetches a peer's"),
-            "{said}"
+            message.contains("the state in") && message.contains("fetches a peer's"),
+            "{message}"
         );
         assert!(dir.path().join("state.condemned").exists());
         corrupt_files(&dir.path().join("journal"));
         work.report_failure(failing_pass(&work));
-        let said = failures.try_recv().expect("the failure is reported");
-        assert!(said.contains("must not vote any more"), "{said}");
+        let message = failures.try_recv().expect("the failure is reported");
+        assert!(message.contains("must not vote any more"), "{message}");
         let kept = std::fs::read_to_string(dir.path().join("journal.condemned")).expect("the next start knows");
-        assert!(said.contains(&kept), "{kept}");
+        assert!(message.contains(&kept), "{kept}");
         assert_eq!(work.parts.progress.get().faults, 2);
     }
 

@@ -76,18 +76,18 @@ impl Cluster {
     /// ballot or a value.
     pub(crate) fn best_match(&self, link: (u64, u64), wanted: &[&str]) -> Option<usize> {
         let whole = wanted.join(" ");
-        let likeness = |envelope: &Envelope| {
-            let said = Notation::NUMBERS.message(&envelope.message);
-            let pairs = said.split(' ').zip(wanted);
-            let same = pairs.take_while(|(said, wanted)| bare(said) == bare(wanted)).count();
-            (same, said == whole)
+        let similarity = |envelope: &Envelope| {
+            let text = Notation::NUMBERS.message(&envelope.message);
+            let pairs = text.split(' ').zip(wanted);
+            let same = pairs.take_while(|(text, wanted)| bare(text) == bare(wanted)).count();
+            (same, text == whole)
         };
         let on_link = self
             .network
             .iter()
             .enumerate()
             .filter(|(_, each)| endpoints(each) == link);
-        let best = on_link.map(|(at, each)| (likeness(each), Reverse(at))).max();
+        let best = on_link.map(|(at, each)| (similarity(each), Reverse(at))).max();
         best.filter(|((same, _), _)| *same > 0).map(|(_, Reverse(at))| at)
     }
 

@@ -142,13 +142,13 @@ impl Notation {
 
     fn promise(self, promise: &message::Promise) -> String {
         let voted = |vote: &Vote| format!("voted {}", self.vote(vote.slot, vote.ballot, &vote.value));
-        let mut said: Vec<String> = promise.votes.iter().map(voted).collect();
-        said.extend((promise.chosen.0 > 0).then(|| format!("chosen up to slot {}", promise.chosen)));
-        said.extend(said.is_empty().then(|| "no votes".to_owned()));
-        said.extend((promise.trimmed.0 > 0).then(|| format!("trimmed up to slot {}", promise.trimmed)));
-        said.extend(promise.to.map(|to| format!("and there is more after slot {to}")));
+        let mut parts: Vec<String> = promise.votes.iter().map(voted).collect();
+        parts.extend((promise.chosen.0 > 0).then(|| format!("chosen up to slot {}", promise.chosen)));
+        parts.extend(parts.is_empty().then(|| "no votes".to_owned()));
+        parts.extend((promise.trimmed.0 > 0).then(|| format!("trimmed up to slot {}", promise.trimmed)));
+        parts.extend(promise.to.map(|to| format!("and there is more after slot {to}")));
         let from = text_if(promise.from != Slot(1), format!(", from slot {}", promise.from));
-        format!("Promise {}{from}: {}", self.ballot(promise.ballot), said.join(", "))
+        format!("Promise {}{from}: {}", self.ballot(promise.ballot), parts.join(", "))
     }
 
     fn relay(self, relay: &message::Relay) -> String {
@@ -174,15 +174,15 @@ impl Notation {
     /// Formats a `Chosen` message. The sender's chosen prefix is omitted in the usual case that it ends with the last
     /// value.
     fn chosen(self, message::Chosen { from, values, chosen }: &message::Chosen) -> String {
-        let said: Vec<String> = values.iter().map(|value| self.value(value)).collect();
-        let said = if said.is_empty() {
+        let parts: Vec<String> = values.iter().map(|value| self.value(value)).collect();
+        let parts = if parts.is_empty() {
             "nothing".to_owned()
         } else {
-            said.join(", ")
+            parts.join(", ")
         };
         let usual = chosen.next() == from.plus(values.len() as u64);
         format!(
-            "Chosen from slot {from}: {said}{}",
+            "Chosen from slot {from}: {parts}{}",
             text_if(!usual, format!(", chosen up to slot {chosen}"))
         )
     }

@@ -71,13 +71,13 @@ fn line(name: u64, step: &Step) -> Option<String> {
 
 /// Formats messages with their receivers. Consecutive equal messages to several receivers share a line.
 pub(crate) fn envelopes<'a>(envelopes: impl IntoIterator<Item = &'a Envelope>) -> Vec<String> {
-    let said = |each: &Envelope| (Notation::NUMBERS.message(&each.message), each.to.node.to_string());
-    let said: Vec<(String, String)> = envelopes.into_iter().map(said).collect();
+    let described = |each: &Envelope| (Notation::NUMBERS.message(&each.message), each.to.node.to_string());
+    let described: Vec<(String, String)> = envelopes.into_iter().map(described).collect();
     let line = |equal: &[(String, String)]| {
         let receivers: Vec<&str> = equal.iter().map(|(_, to)| to.as_str()).collect();
         format!("{} -> {}", equal[0].0, receivers.join(" "))
     };
-    said.chunk_by(|a, b| a.0 == b.0).map(line).collect()
+    described.chunk_by(|a, b| a.0 == b.0).map(line).collect()
 }
 
 fn write(write: &Write) -> String {

@@ -58,7 +58,7 @@ impl FailureReporter {
 #[derive(Clone)]
 pub struct JournalHealthCheck {
     pub(super) engine: Arc<dyn StorageEngine>,
-    pub(super) alarm: Arc<FailureReporter>,
+    pub(super) reporter: Arc<FailureReporter>,
 }
 
 impl JournalHealthCheck {
@@ -69,7 +69,7 @@ impl JournalHealthCheck {
     #[must_use]
     pub fn run(&self) -> bool {
         let health = self.engine.check_health();
-        let health = health.map_err(|error| self.alarm.report(JournalError::Write(error.to_string())));
+        let health = health.map_err(|error| self.reporter.report(JournalError::Write(error.to_string())));
         health.is_ok()
     }
 }

@@ -222,7 +222,7 @@ impl Journal {
             reason: error.to_string(),
         };
         let sync_stats = metrics.sync_stats();
-        let (writer, alarm) = writer::spawn(
+        let (writer, reporter) = writer::spawn(
             Arc::clone(&engine),
             Arc::clone(&queue),
             marks,
@@ -233,7 +233,7 @@ impl Journal {
         .map_err(no_thread)?;
         let health_check = JournalHealthCheck {
             engine: Arc::clone(&engine),
-            alarm,
+            reporter,
         };
         let watchdog = Box::new(Watchdog::start(health_check.clone()).map_err(no_thread)?);
         Ok(Journal {

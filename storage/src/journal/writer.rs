@@ -53,8 +53,8 @@ pub(super) fn spawn(
         persisted,
         failed,
     } = hooks;
-    let alarm = Arc::new(FailureReporter::new(Arc::clone(&queue), failed));
-    let raised = Arc::clone(&alarm);
+    let reporter = Arc::new(FailureReporter::new(Arc::clone(&queue), failed));
+    let thread_reporter = Arc::clone(&reporter);
     let writer = JournalWriter {
         engine,
         queue,
@@ -69,8 +69,8 @@ pub(super) fn spawn(
     };
     std::thread::Builder::new()
         .name("journal".to_owned())
-        .spawn(move || writer.run(release, persisted, raised))
-        .map(|thread| (thread, alarm))
+        .spawn(move || writer.run(release, persisted, thread_reporter))
+        .map(|thread| (thread, reporter))
 }
 
 /// Reports a panic of the thread as a failure.
@@ -89,9 +89,9 @@ impl JournalWriter {
         mut self,
         mut release: Box<dyn FnMut(Vec<paxos::wire::Envelope>) + Send>,
         mut persisted: Box<dyn FnMut(WriteId) + Send>,
-        alarm: Arc<FailureReporter>,
+        reporter: Arc<FailureReporter>,
     ) {
-        let _guard = PanicGuard(Arc::clone(&alarm));
+        let _guard = PanicGuard(Arc::clone(&reporter));
         let mut requested_trim = Slot::ZERO;
         let mut maintenance_delay = None;
         loop {
@@ -99,18 +99,18 @@ impl JournalWriter {
                 writes,
                 bytes,
                 trim,
-                trim_now: at_once,
-                idle_waiter: rested,
+                trim_now,
+                idle_waiter,
                 last,
             } = self.queue.take(requested_trim, maintenance_delay);
             requested_trim = trim;
-            let (changes, messages, newest) = self.merge_writes(writes, trim, at_once);
+            let (changes, messages, newest) = self.merge_writes(writes, trim, trim_now);
             if let Err(error) = self.commit(&changes, bytes) {
-                return alarm.report(JournalError::Write(error.to_string()));
+                return reporter.report(JournalError::Write(error.to_string()));
             }
             // A3: the messages may be sent only now that their records are durable. They are sent before the write is
             // reported to the core.
-            let said = alarm.unless_failed(|| {
+            let is_reported = reporter.unless_failed(|| {
                 if !messages.is_empty() {
                     release(messages);
                     reached(CrashPoint::Released);
@@ -120,18 +120,18 @@ impl JournalWriter {
                     reached(CrashPoint::Persisted);
                 }
             });
-            if !said {
+            if !is_reported {
                 return;
             }
             maintenance_delay = match self.run_maintenance(&changes, last) {
                 Ok(delay) => delay,
-                Err(error) => return alarm.report(JournalError::Write(error.to_string())),
+                Err(error) => return reporter.report(JournalError::Write(error.to_string())),
             };
             self.metrics.queue_bytes.set(self.queue.bytes() as i64);
-            if let Some(rested) = rested {
+            if let Some(idle_waiter) = idle_waiter {
                 self.last_write = WriteId::default();
                 // The caller may have stopped waiting.
-                let _ = rested.send(());
+                let _ = idle_waiter.send(());
             }
             if last {
                 return;
@@ -154,7 +154,7 @@ impl JournalWriter {
         &mut self,
         writes: Vec<Write>,
         trim: Slot,
-        at_once: bool,
+        trim_now: bool,
     ) -> (WriteSet, Vec<paxos::wire::Envelope>, Option<WriteId>) {
         if !writes.is_empty() {
             self.metrics.batch_writes.observe(writes.len() as f64);
@@ -176,7 +176,7 @@ impl JournalWriter {
             }
             messages.extend(write.then);
         }
-        if trim > self.metadata.trimmed && (at_once || self.is_worth_trimming(trim)) {
+        if trim > self.metadata.trimmed && (trim_now || self.is_worth_trimming(trim)) {
             // A7: only chosen slots are trimmed, so the recorded chosen prefix can be raised to the trimmed slot.
             if trim > self.metadata.chosen {
                 self.metadata.chosen = trim;
@@ -220,7 +220,7 @@ impl JournalWriter {
                 }
             }
             Record::Configurations(configurations) => changes.configurations = Some(configurations),
-            Record::Heard(heard) => changes.peer_watermarks = Some(heard),
+            Record::Heard(reports) => changes.peer_watermarks = Some(reports),
         }
     }
 
@@ -366,12 +366,12 @@ mod tests {
             ..FullDisk::default()
         });
         let queue = Arc::new(WriteQueue::new(100, 1 << 20));
-        let (said, heard) = sync_channel(100);
-        let failed = said.clone();
+        let (sender, reports) = sync_channel(100);
+        let failed = sender.clone();
         let (sent, released) = sync_channel(100);
         let hooks = WriterHooks {
             release: Box::new(move |envelopes| sent.send(envelopes.len()).expect("the receiver is alive")),
-            persisted: Box::new(move |id| said.send(Ok(id)).expect("the receiver is alive")),
+            persisted: Box::new(move |id| sender.send(Ok(id)).expect("the receiver is alive")),
             failed: Box::new(move |error| failed.send(Err(error)).expect("the receiver is alive")),
         };
         let metrics = JournalMetrics::register(&Registry::new()).expect("an empty registry");
@@ -387,16 +387,16 @@ mod tests {
         .expect("a thread");
         for id in 1..=2 {
             queue.push(vec![vote(id)]).expect("an empty queue");
-            assert_eq!(heard.recv(), Ok(Ok(WriteId(id))));
+            assert_eq!(reports.recv(), Ok(Ok(WriteId(id))));
         }
         queue.push(vec![vote(3)]).expect("an empty queue");
         let error = JournalError::Write("test disk: no space left on device".to_owned());
-        assert_eq!(heard.recv(), Ok(Err(error.clone())));
+        assert_eq!(reports.recv(), Ok(Err(error.clone())));
         // There is space again, but the failure is final (A5): nothing more is written, sent or reported.
         *engine.commits_left.lock().expect("no other thread") = 10;
         assert_eq!(queue.push(vec![vote(4)]), Err(super::super::AppendError::Failed(error)));
         thread.join().expect("the thread exits");
-        assert!(heard.recv().is_err(), "nothing is reported afterwards");
+        assert!(reports.recv().is_err(), "nothing is reported afterwards");
         assert_eq!(
             released.iter().collect::<Vec<_>>(),
             [1, 1],
@@ -456,16 +456,16 @@ mod tests {
             sound: true.into(),
         });
         let queue = Arc::new(WriteQueue::new(100, 1 << 20));
-        let (said, heard) = sync_channel(100);
-        let failed = said.clone();
+        let (sender, reports) = sync_channel(100);
+        let failed = sender.clone();
         let hooks = WriterHooks {
             release: Box::new(|_| panic!("A3: the write is not durable")),
-            persisted: Box::new(move |id| said.send(Ok(id)).expect("the receiver is alive")),
+            persisted: Box::new(move |id| sender.send(Ok(id)).expect("the receiver is alive")),
             failed: Box::new(move |error| failed.send(Err(error)).expect("the receiver is alive")),
         };
         let metrics = JournalMetrics::register(&Registry::new()).expect("an empty registry");
         let disk: Arc<dyn StorageEngine> = engine.clone();
-        let (thread, alarm) = spawn(
+        let (thread, reporter) = spawn(
             Arc::clone(&disk),
             Arc::clone(&queue),
             JournalMetadata::default(),
@@ -474,18 +474,18 @@ mod tests {
             metrics,
         )
         .expect("a thread");
-        let check = super::super::JournalHealthCheck { engine: disk, alarm };
+        let check = super::super::JournalHealthCheck { engine: disk, reporter };
         let watch = super::super::failure::Watchdog::start(check).expect("a thread");
         queue.push(vec![vote(1)]).expect("an empty queue");
         engine.failed.wait();
         let error = JournalError::Write("test disk: a file could not be written".to_owned());
-        assert_eq!(heard.recv(), Ok(Err(error.clone())), "while the write is blocked");
+        assert_eq!(reports.recv(), Ok(Err(error.clone())), "while the write is blocked");
         assert_eq!(queue.push(vec![vote(2)]), Err(super::super::AppendError::Failed(error)));
         // The blocked write returns later, and must report nothing.
         engine.stuck.wait();
         thread.join().expect("the thread exits");
         drop(watch);
-        assert!(heard.recv().is_err(), "nothing is reported afterwards");
+        assert!(reports.recv().is_err(), "nothing is reported afterwards");
     }
 
     #[test]
@@ -498,10 +498,10 @@ mod tests {
         queue.push((1..=50).map(vote).collect()).expect("an empty queue");
         queue.push((51..=80).map(vote).collect()).expect("the queue has space");
         queue.close();
-        let (said, heard) = sync_channel(100);
+        let (sender, reports) = sync_channel(100);
         let hooks = WriterHooks {
             release: Box::new(|_| {}),
-            persisted: Box::new(move |id| said.send(id).expect("the receiver is alive")),
+            persisted: Box::new(move |id| sender.send(id).expect("the receiver is alive")),
             failed: Box::new(|error| panic!("{error}")),
         };
         let metrics = JournalMetrics::register(&Registry::new()).expect("an empty registry");
@@ -511,7 +511,7 @@ mod tests {
             .0
             .join()
             .expect("the thread exits");
-        assert_eq!(heard.iter().collect::<Vec<_>>(), [WriteId(80)]);
+        assert_eq!(reports.iter().collect::<Vec<_>>(), [WriteId(80)]);
         let committed = engine.committed.lock().expect("no other thread");
         assert_eq!((committed.len(), committed[0].entries.len()), (1, 80));
         assert_eq!(

@@ -192,7 +192,7 @@ impl<T: Tables> GarbageCollector<T> {
         });
         shared.set_collected(checkpoint.done);
         shared.set_deletions_missing_at(checkpoint.bared);
-        let sweeper = GarbageCollector {
+        let collector = GarbageCollector {
             shared,
             done: checkpoint.done,
             deletions_missing_at: checkpoint.bared,
@@ -202,8 +202,8 @@ impl<T: Tables> GarbageCollector<T> {
             index_trimmed: 0,
             needs_key_scan: checkpoint.needs_key_scan,
         };
-        sweeper.remove(&Garbage::default())?;
-        Ok(sweeper)
+        collector.remove(&Garbage::default())?;
+        Ok(collector)
     }
 
     /// Runs one step; `None` if there is nothing to remove.

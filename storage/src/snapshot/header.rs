@@ -90,11 +90,11 @@ pub(super) struct SnapshotTotals {
 impl SnapshotTotals {
     pub(super) fn start(header: &SnapshotHeader) -> SnapshotTotals {
         let mut digest = Digest::START;
-        let said = SnapshotHeader {
+        let hashed = SnapshotHeader {
             estimated_rows: 0,
             ..header.clone()
         };
-        digest.bytes(&said.encode());
+        digest.bytes(&hashed.encode());
         SnapshotTotals {
             rows: 0,
             bytes: 0,

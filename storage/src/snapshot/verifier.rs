@@ -158,10 +158,10 @@ impl VerifierState {
 
     /// Returns the summary, if the final totals and the header match the rows.
     fn finish(&self, parts: &DecodedChunk<'_>) -> Result<SnapshotSummary, String> {
-        let said = SnapshotTotals::decode(parts.tail).ok_or("its totals are invalid")?;
-        if said != self.sums {
+        let declared = SnapshotTotals::decode(parts.tail).ok_or("its totals are invalid")?;
+        if declared != self.sums {
             return Err(format!(
-                "the final totals are {said:?}, but those of the pieces are {:?}",
+                "the final totals are {declared:?}, but those of the pieces are {:?}",
                 self.sums
             ));
         }
@@ -173,9 +173,9 @@ impl VerifierState {
         }
         Ok(SnapshotSummary {
             header: self.header.clone(),
-            rows: said.rows,
-            bytes: said.bytes,
-            checksum: said.checksum,
+            rows: declared.rows,
+            bytes: declared.bytes,
+            checksum: declared.checksum,
         })
     }
 }

@@ -181,8 +181,8 @@ impl TestNode {
     fn compact(&mut self) {
         let revision = self.store.machine.progress().revision.0;
         self.run(&Command::Compact(Compact { revision }));
-        let mut sweeper = self.store.machine.garbage_collector().expect("a healthy disk");
-        while sweeper.step(GcLimits::default()).expect("a healthy disk").is_some() {}
+        let mut collector = self.store.machine.garbage_collector().expect("a healthy disk");
+        while collector.step(GcLimits::default()).expect("a healthy disk").is_some() {}
     }
 
     fn collect(&self) {

@@ -86,9 +86,9 @@ impl LeaseClient {
         &self,
         lease: i64,
         version: Option<AuthVersion>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<Option<(i64, i64)>, GuardedQueryError> {
-        let end = Instant::now() + deadline.min(self.timeout);
+        let end = Instant::now() + timeout.min(self.timeout);
         loop {
             let question = LeaseQuery::TimeToLive(lease).encode();
             let answer = auth_query::send(&self.requests, version, question, remaining(end)?).await?;

@@ -84,15 +84,15 @@ impl RequestHandle {
         &self,
         next: &Configuration,
         ends_goal: bool,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<AssessedChange, RequestError> {
         let (log, assessor) = self.assessor()?;
-        self.read_barrier(deadline).await.map_err(|error| match error {
+        self.read_barrier(timeout).await.map_err(|error| match error {
             RequestError::Refused(_) => error,
             // Nothing has been proposed, so the outcome is known.
             _ => RequestError::Refused(RejectionReason::NoLeader),
         })?;
-        self.wait_for_predecessor(next, deadline).await;
+        self.wait_for_predecessor(next, timeout).await;
         let lock = assessor.lock(log.clone()).await?;
         let change = Change::Reconfigure(Reconfiguration {
             log: log.clone(),

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use paxos::{ChangeRejection, RejectionReason};
 use quorum::{Configuration, Member, NodeId};
-use tokio::time::timeout;
 
 use super::{RequestError, RequestHandle};
 
@@ -19,13 +18,13 @@ pub struct ChangeFilter(Box<FindOutsider>);
 
 impl RequestHandle {
     /// Waits briefly until this node knows the configuration that `next` is meant to follow.
-    pub(super) async fn wait_for_predecessor(&self, next: &Configuration, deadline: Duration) {
+    pub(super) async fn wait_for_predecessor(&self, next: &Configuration, timeout: Duration) {
         let is_known = self.wait_for_status(|status| {
             let newest = status.newest().map(|newest| newest.configuration.epoch.0);
             newest.is_some_and(|newest| newest + 1 >= next.epoch().0)
         });
         // After a timeout, the caller rejects the change because of its epoch.
-        let _ = timeout(deadline.min(CATCH_UP_TIMEOUT), is_known).await;
+        let _ = tokio::time::timeout(timeout.min(CATCH_UP_TIMEOUT), is_known).await;
     }
 }
 
@@ -42,9 +41,9 @@ impl ChangeFilter {
         &self,
         log: &RequestHandle,
         next: &Configuration,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<(), RequestError> {
-        log.wait_for_predecessor(next, deadline).await;
+        log.wait_for_predecessor(next, timeout).await;
         let status = log.status();
         let Some(newest) = status.active_configurations().pop() else {
             return Err(RequestError::Refused(RejectionReason::NoLeader));
@@ -62,10 +61,7 @@ impl ChangeFilter {
             })));
         }
         // A read barrier would not do: with local reads, it can end before a slot that this node knows to be chosen.
-        let applied = timeout(
-            deadline,
-            log.wait_for_status(|later| later.digest_slot >= status.chosen),
-        );
+        let applied = tokio::time::timeout(timeout, log.wait_for_status(|later| later.digest_slot >= status.chosen));
         applied
             .await
             .map_err(|_| RequestError::Refused(RejectionReason::Overloaded))?;

@@ -157,11 +157,11 @@ pub struct RequestInbox {
 #[must_use]
 pub fn open(clock: Clock, capacity: usize, status: NodeStatus) -> (RequestHandle, RequestInbox) {
     let status = watch::Sender::new(Arc::new(status));
-    let (lock_queue, inbox) = SubmitQueue::to_inbox(capacity, status.clone());
+    let (queue, inbox) = SubmitQueue::to_inbox(capacity, status.clone());
     let shared = Arc::new(RequestHandleInner {
         clock,
         capacity,
-        queue: Mutex::new(lock_queue),
+        queue: Mutex::new(queue),
         open: watch::Sender::new(true),
         early: Semaphore::new(capacity),
         status,
@@ -175,8 +175,8 @@ impl RequestHandle {
     /// Opens an inbox for the next core. The previous inbox must be dropped, and its waiters closed.
     #[must_use]
     pub fn open_inbox(&self) -> RequestInbox {
-        let (lock_queue, inbox) = SubmitQueue::to_inbox(self.shared.capacity, self.shared.status.clone());
-        *self.lock_queue() = lock_queue;
+        let (queue, inbox) = SubmitQueue::to_inbox(self.shared.capacity, self.shared.status.clone());
+        *self.lock_queue() = queue;
         self.shared.open.send_replace(true);
         inbox
     }
@@ -187,14 +187,14 @@ impl RequestHandle {
         self.lock_queue().waiters.close();
     }
 
-    /// Proposes a command, and resolves when this node has applied it. `deadline` counts from now.
+    /// Proposes a command, and resolves when this node has applied it. `timeout` counts from now.
     ///
     /// # Errors
     /// After [`RequestError::Refused`] the command was certainly not executed. After [`RequestError::Unknown`] or
     /// [`RequestError::Stopping`] it may have been.
-    pub async fn propose(&self, command: Bytes, deadline: Duration) -> Result<CommandResult, RequestError> {
+    pub async fn propose(&self, command: Bytes, timeout: Duration) -> Result<CommandResult, RequestError> {
         let (applied, _) = self
-            .call(ProposeRequest::<false>(command), self.deadlines(deadline))
+            .call(ProposeRequest::<false>(command), self.deadlines(timeout))
             .await?;
         Ok(applied)
     }
@@ -206,9 +206,9 @@ impl RequestHandle {
     pub async fn propose_deferring_reads(
         &self,
         command: Bytes,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<(CommandResult, Option<Box<DeferredReads>>), RequestError> {
-        self.call(ProposeRequest::<true>(command), self.deadlines(deadline))
+        self.call(ProposeRequest::<true>(command), self.deadlines(timeout))
             .await
     }
 
@@ -216,16 +216,16 @@ impl RequestHandle {
     ///
     /// # Errors
     /// As [`RequestHandle::propose`]; a read has no effect, so the difference between refused and unknown does not matter.
-    pub async fn read_barrier(&self, deadline: Duration) -> Result<Slot, RequestError> {
-        self.call_idempotent(ReadBarrier, self.deadlines(deadline)).await
+    pub async fn read_barrier(&self, timeout: Duration) -> Result<Slot, RequestError> {
+        self.call_idempotent(ReadBarrier, self.deadlines(timeout)).await
     }
 
     /// Sends a query to the leader's node (K2). The query may be resent, so it must be idempotent.
     ///
     /// # Errors
     /// As [`RequestHandle::read_barrier`].
-    pub async fn query_leader(&self, question: Bytes, deadline: Duration) -> Result<Bytes, RequestError> {
-        self.call_idempotent(LeaderQuery(question), self.deadlines(deadline))
+    pub async fn query_leader(&self, question: Bytes, timeout: Duration) -> Result<Bytes, RequestError> {
+        self.call_idempotent(LeaderQuery(question), self.deadlines(timeout))
             .await
     }
 
@@ -238,12 +238,12 @@ impl RequestHandle {
         &self,
         configuration: Configuration,
         waivers: RiskWaivers,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<ConfigChange, RequestError> {
         if let Some(filter) = self.shared.change_filter.get() {
-            filter.check(self, &configuration, deadline).await?;
+            filter.check(self, &configuration, timeout).await?;
         }
-        self.call(ReconfigureRequest(configuration, waivers), self.deadlines(deadline))
+        self.call(ReconfigureRequest(configuration, waivers), self.deadlines(timeout))
             .await
     }
 
@@ -274,10 +274,10 @@ impl RequestHandle {
     }
 
     /// Returns the deadlines of a request that starts now.
-    fn deadlines(&self, deadline: Duration) -> RequestDeadlines {
+    fn deadlines(&self, timeout: Duration) -> RequestDeadlines {
         RequestDeadlines {
-            core: self.shared.clock.now() + deadline,
-            client: Instant::now() + deadline,
+            core: self.shared.clock.now() + timeout,
+            client: Instant::now() + timeout,
         }
     }
 
@@ -324,12 +324,12 @@ impl RequestHandle {
         request: R,
         deadlines: RequestDeadlines,
     ) -> Result<Result<PendingRequest, RequestError>, R> {
-        let mut lock_queue = self.lock_queue();
+        let mut queue = self.lock_queue();
         let SubmitQueue {
             numbers,
             inputs,
             waiters,
-        } = &mut *lock_queue;
+        } = &mut *queue;
         let permit = match inputs.try_reserve() {
             Ok(permit) => permit,
             Err(mpsc::error::TrySendError::Full(())) => {

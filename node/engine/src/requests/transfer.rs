@@ -37,8 +37,8 @@ impl RequestHandle {
     ///
     /// # Errors
     /// After [`TransferError::TimedOut`] the outcome is unknown. After any other error the leader has not changed.
-    pub async fn transfer_leadership(&self, to: Option<NodeId>, deadline: Duration) -> Result<NodeId, TransferError> {
-        match self.call(request::TransferRequest(to), self.deadlines(deadline)).await {
+    pub async fn transfer_leadership(&self, to: Option<NodeId>, timeout: Duration) -> Result<NodeId, TransferError> {
+        match self.call(request::TransferRequest(to), self.deadlines(timeout)).await {
             Ok(answer) => answer.map_err(TransferError::Refused),
             Err(RequestError::Unknown(UnknownOutcome::TimedOut)) => Err(TransferError::TimedOut),
             Err(_) => Err(TransferError::NotSubmitted),

@@ -303,8 +303,8 @@ mod tests {
         let (keyspace, own) = keyspace("grid [1 2 | 3 4] rows/columns", &cluster);
         let joined = after(&cluster, |members| members.push(member(5)));
         let followed = keyspace.target_configuration(&own, &joined).expect("safe");
-        let newcomer = followed.member(NodeId(5)).expect("it is a member");
-        assert_eq!((newcomer.role, followed.epoch()), (Role::Learner, Epoch(2)));
+        let new_member = followed.member(NodeId(5)).expect("it is a member");
+        assert_eq!((new_member.role, followed.epoch()), (Role::Learner, Epoch(2)));
         let left = after(&cluster, |members| {
             members.remove(0);
         });

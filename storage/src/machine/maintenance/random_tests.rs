@@ -263,10 +263,10 @@ impl MaintenanceSimulation {
             return Ok(());
         }
         if request.is_own {
-            let asker = &mut self.nodes[usize::from(request.node)];
-            asker.wants = Some(PermitKind::Taken);
+            let requester = &mut self.nodes[usize::from(request.node)];
+            requester.wants = Some(PermitKind::Taken);
             if request.kind == PermitKind::Taken {
-                asker.state = NodeState::Stopping;
+                requester.state = NodeState::Stopping;
             }
         }
         if !is_judged || !request.responses.iter().all(|response| response.is_reachable(node)) {

@@ -124,12 +124,12 @@ impl ChildProcess {
             ),
             Err(error) => error.to_string(),
         };
-        let mut said = String::new();
+        let mut stderr = String::new();
         let read = self
             .stderr
             .rewind()
-            .and_then(|()| self.stderr.read_to_string(&mut said));
-        format!("{fate}. On its standard error: {said:?} {read:?}")
+            .and_then(|()| self.stderr.read_to_string(&mut stderr));
+        format!("{fate}. On its standard error: {stderr:?} {read:?}")
     }
 }
 

@@ -22,8 +22,12 @@ struct MirrorFixture {
 }
 
 fn of(source: u64, turn: u64, step: MirrorStep) -> Command {
-    let sighting = SourceObservation::default();
-    let step = CopyStep::Mirror(Box::new(MirrorChange { turn, sighting, step }));
+    let observation = SourceObservation::default();
+    let step = CopyStep::Mirror(Box::new(MirrorChange {
+        turn,
+        sighting: observation,
+        step,
+    }));
     Command::Copy(CopyChange { source, step })
 }
 
@@ -265,8 +269,8 @@ proptest! {
                 }
                 Action::Compact => {
                     let _ = pair.send(MirrorStep::Compact(pair.mirror().verified));
-                    let mut sweeper = pair.target.garbage_collector().expect("memory");
-                    while sweeper.step(GcLimits::default()).expect("memory").is_some() {}
+                    let mut collector = pair.target.garbage_collector().expect("memory");
+                    while collector.step(GcLimits::default()).expect("memory").is_some() {}
                 }
                 Action::Restart => pair.target = reopened(&pair.target),
             }
@@ -446,8 +450,8 @@ fn a_page_does_not_bring_a_deleted_key_back() {
         pair.compare_next(9);
         if swept {
             assert_eq!(pair.send(MirrorStep::Compact(5)), Ok(()));
-            let mut sweeper = pair.target.garbage_collector().expect("memory");
-            while sweeper.step(GcLimits::default()).expect("memory").is_some() {}
+            let mut collector = pair.target.garbage_collector().expect("memory");
+            while collector.step(GcLimits::default()).expect("memory").is_some() {}
         }
         let (extent, present) = pair.range(9);
         let page = MirrorStep::Page(extent, [&versions[..1], &present].concat());
