@@ -1,4 +1,17 @@
-//! A seeded random number generator for workloads, injected faults and tests. It is not suitable for secrets.
+//! Random numbers: from the operating system for IDs and seeds, and from a seed for workloads, injected faults and
+//! tests. The seeded ones are not suitable for secrets.
+
+use ring::rand::{SystemRandom, generate};
+
+/// Returns 64 random bits from the operating system.
+///
+/// # Panics
+/// If the system has no source of randomness, without which TLS cannot work either.
+#[must_use]
+pub fn random_u64() -> u64 {
+    let bytes = generate(&SystemRandom::new()).expect("the system provides random numbers");
+    u64::from_le_bytes(bytes.expose())
+}
 
 /// SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number generators", 2014). Recorded seeds depend on its
 /// exact sequence.

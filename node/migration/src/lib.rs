@@ -31,10 +31,10 @@ mod target;
 mod turns;
 
 use std::collections::BTreeSet;
-use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::time::Instant;
 
+use base::random::random_u64;
 use client::admin::import::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, retry_until};
 use client::admin::{AdminClient, calls};
 use client::survey::admin::{in_keyspace, split_keyspace};
@@ -234,7 +234,7 @@ impl<'a> Migration<'a> {
     fn origin(&self) -> MirrorOrigin {
         MirrorOrigin {
             address: self.options.urls[0].clone(),
-            mark: (RandomState::new().hash_one(self.name) as u32).max(1),
+            mark: (random_u64() as u32).max(1),
             trial: self.options.mode == MigrationMode::Trial,
         }
     }

@@ -1,7 +1,6 @@
 //! Applies delay, loss and partitions to the datagrams from one node to another.
 
 use std::{
-    hash::{BuildHasher, RandomState},
     sync::{
         Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
@@ -9,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use base::random::Random;
+use base::random::{Random, random_u64};
 
 use super::shaper::{Bandwidth, TrafficShaper};
 
@@ -63,7 +62,7 @@ impl DirectedLink {
             queued: AtomicUsize::new(0),
             queue_limit,
             state: Mutex::default(),
-            random: AtomicU64::new(RandomState::new().hash_one(0)),
+            random: AtomicU64::new(random_u64()),
             forwarded: AtomicU64::new(0),
             lost: AtomicU64::new(0),
             dropped_cut: AtomicU64::new(0),

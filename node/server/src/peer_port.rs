@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use base::failure::{FatalError, during};
+use base::random::random_u64;
 use prometheus::Registry;
 use settings::Settings;
 use tokio::time::timeout;
 use transport::{Credentials, Identity, Transport, TransportSettings};
 
 use crate::group::FrameRouter;
-use crate::group::options::random_u64;
 
 /// How long to wait for the transport to notify peers that the port is closing.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);

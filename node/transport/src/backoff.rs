@@ -1,9 +1,8 @@
 //! Delays between attempts to dial a peer.
 
-use std::{
-    hash::{BuildHasher, RandomState},
-    time::{Duration, Instant},
-};
+use std::time::Duration;
+
+use base::random::random_u64;
 
 /// Exponential backoff with ±50 % jitter, so that peers do not dial in lockstep.
 #[derive(Debug)]
@@ -11,17 +10,11 @@ pub(super) struct Backoff {
     min: Duration,
     max: Duration,
     pub(super) failures: u32,
-    jitter: RandomState,
 }
 
 impl Backoff {
     pub(super) fn new(min: Duration, max: Duration) -> Self {
-        Self {
-            min,
-            max,
-            failures: 0,
-            jitter: RandomState::new(),
-        }
+        Self { min, max, failures: 0 }
     }
 
     pub(super) fn reset(&mut self) {
@@ -31,7 +24,7 @@ impl Backoff {
     pub(super) fn next(&mut self) -> Duration {
         let middle = self.min.saturating_mul(1 << self.failures.min(16)).min(self.max);
         self.failures = self.failures.saturating_add(1);
-        let random = self.jitter.hash_one((self.failures, Instant::now())) % 1024;
+        let random = random_u64() % 1024;
         middle / 2 + middle * (random as u32) / 1024
     }
 }

@@ -4,11 +4,11 @@
 //! forwards keep-alives and time-to-live requests to the leader (see `leases` in `engine`).
 
 use std::future::ready;
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use base::random::random_u64;
 use engine::leases::find_outdated_member;
 use futures_util::stream::{Stream, StreamExt};
 use proto::etcdserverpb::lease_server::Lease;
@@ -191,7 +191,7 @@ impl Api {
 /// Returns a random lease id, which is positive as in etcd.
 fn random_lease_id() -> i64 {
     loop {
-        let id = (RandomState::new().build_hasher().finish() >> 1).cast_signed();
+        let id = (random_u64() >> 1).cast_signed();
         if id > 0 {
             return id;
         }

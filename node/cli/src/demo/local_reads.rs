@@ -1,10 +1,10 @@
 //! `synod demo --homes`: measures the keyspace `default` with local reads, first without writes and then with one write
 //! per second in each region.
 
-use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use base::random::{Random, random_u64};
 use client::survey::admin::{AdminCredentials, get, post};
 use quorum::local_reads::{DEFAULT_MAX_ROUND_TRIP, LocalReadModel};
 use serde_json::{Value, json};
@@ -130,10 +130,10 @@ async fn load_all(nodes: &[&PlannedNode], seconds: usize, writes: usize) -> Resu
 /// Reads continuously for `length`, and writes at random times.
 async fn load(node: PlannedNode, length: Duration, writes: usize) -> Result<RequestLatencies> {
     let (client, key) = (connect(&node).await?, demo_key(&node));
-    let (started_at, random) = (Instant::now(), RandomState::new());
+    let (started_at, mut random) = (Instant::now(), Random::new(random_u64()));
     let mut writing = JoinSet::new();
-    for number in 0..writes {
-        let moment = started_at + length.mul_f64(random.hash_one(number) as f64 / u64::MAX as f64);
+    for _ in 0..writes {
+        let moment = started_at + length.mul_f64(random.fraction());
         let (mut client, key) = (client.clone(), key.clone());
         writing.spawn(async move {
             sleep_until(moment).await;

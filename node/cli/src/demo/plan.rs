@@ -1,13 +1,13 @@
 //! The plan of the demo, which is fully validated before any process starts.
 
 use std::{
-    hash::{BuildHasher, Hasher, RandomState},
     net::{Ipv4Addr, TcpListener, UdpSocket},
     path::Path,
     time::Duration,
 };
 
 use anyhow::{Context, Result, anyhow, bail};
+use base::random::random_u64;
 use layout::certs::CertificateFiles;
 use layout::{ClusterLayout, NodeLayout, PORTS_PER_NODE, Ports};
 use quorum::{
@@ -375,9 +375,8 @@ fn fixed_ports(base: u16, nodes: usize) -> Result<Vec<[u16; 4]>> {
 /// command that knows one node's port can find the ports of the other nodes.
 fn consecutive_free_ports(nodes: usize) -> Option<Vec<[u16; 4]>> {
     const BASES: std::ops::Range<u64> = 1_500..3_000;
-    let draw = || RandomState::new().build_hasher().finish();
     (0..20).find_map(|_| {
-        let base = BASES.start + draw() % (BASES.end - BASES.start);
+        let base = BASES.start + random_u64() % (BASES.end - BASES.start);
         fixed_ports(u16::try_from(base * u64::from(PORTS_PER_NODE)).ok()?, nodes).ok()
     })
 }

@@ -1,10 +1,10 @@
 //! Executes [`control::change_lock`]: announces this node's changes, and waits for those of its peers.
 
 use std::collections::BTreeSet;
-use std::hash::{BuildHasher, RandomState};
 use std::pin::pin;
 use std::time::Duration;
 
+use base::random::random_u64;
 use control::change_lock::{Announcement, LockDecision, LockSurvey};
 use control::view::{ClusterView, DEFAULT_KEYSPACE, LogView};
 use engine::requests::{ChangeLock, ConfirmedLock, RequestError};
@@ -41,7 +41,7 @@ struct Responses {
 
 /// Waits until no other change conflicts with one of the keyspace `log`.
 pub(crate) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<ChangeLock, RequestError> {
-    let own = Announcement::new(log, RandomState::new().hash_one(logs.me));
+    let own = Announcement::new(log, random_u64());
     let (deadline, mut kept) = (Instant::now() + LOCK_TIMEOUT, None);
     while Instant::now() < deadline {
         let guard = kept.take().unwrap_or_else(|| logs.announcements.add(&own));

@@ -1,6 +1,5 @@
 //! Derives the options of a group from the settings.
 
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
 
 use base::clock::unix_time;
@@ -14,11 +13,6 @@ use storage::journal::Identity;
 
 /// Log entries are trimmed once this many bytes can be removed.
 const TRIM_BYTES: u64 = 4 << 20;
-
-/// Returns a random number, which for all practical purposes is unique among processes.
-pub(crate) fn random_u64() -> u64 {
-    RandomState::new().build_hasher().finish()
-}
 
 /// Returns the Unix time in microseconds. The wall clock may be wrong.
 pub(super) fn wall_clock() -> u64 {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use api::watch::{WatchDispatcher, WatchIntervals};
 use base::failure::{FatalError, during};
+use base::random::random_u64;
 use base::reserved_thread::ReservedThread;
 use base::task_pool::TaskHandle;
 use control::recovery::RecoveryRecord;
@@ -304,7 +305,7 @@ fn create_core(
         options.reluctance = options.reluctance.min(1);
     }
     let now = log.node.clock.now();
-    let mut replica = Replica::new(options, recovered, options::random_u64(), now);
+    let mut replica = Replica::new(options, recovered, random_u64(), now);
     replica.handle_input(now, Input::LogSizes(log.journal.take_recovered_sizes()));
     replica.handle_input(now, Input::EarlierLease(lease_record.longest));
     if let Some(parts) = clock_difference {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_api::recovery::{RecoverRequest, RecoverResponse, RecoveredKeyspace};
+use base::random::random_u64;
 use control::recovery::{
     Coordinator, KeyspaceOutcome, RecoveryError, RecoveryOrder, RecoveryOutcome, Request, Step, demote_lost,
 };
@@ -17,7 +18,6 @@ use tracing::warn;
 
 use super::{ExecutionError, RecoveryService, select_nodes};
 use crate::cluster_logs::LEADER_TIMEOUT;
-use crate::group::options::random_u64;
 use crate::recovery_messages::{RecoveryCall, RecoveryReply};
 
 /// How long a command waits for an earlier one on this node.

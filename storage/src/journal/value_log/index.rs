@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::hash::{BuildHasher as _, RandomState};
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 
 use paxos::Slot;
+use ring::rand::{SystemRandom, generate};
 use rocksdb::DB;
 use serde::{Deserialize, Serialize};
 
@@ -61,8 +61,9 @@ pub(in crate::journal) struct RecoveredValueLog {
 
 impl ValueLogIndex {
     pub(super) fn new() -> ValueLogIndex {
+        let salt = generate(&SystemRandom::new()).expect("the system provides random numbers");
         ValueLogIndex {
-            salt: RandomState::new().hash_one(0) as u32,
+            salt: u32::from_le_bytes(salt.expose()),
             end: LogPosition { file: 0, offset: 0 },
             files: BTreeMap::new(),
         }

@@ -1,9 +1,9 @@
 //! Creates keyspaces, and moves them to another home region.
 
 use std::collections::BTreeSet;
-use std::hash::{BuildHasher, RandomState};
 
 use admin_api::keyspaces::InitialPlacement;
+use base::random::random_u64;
 use control::assessment::assess_creation;
 use engine::capacity::admit_keyspace;
 use engine::peer_versions;
@@ -87,7 +87,7 @@ impl KeyspaceAdmin {
         // Leave enough resources for a restart, which opens several keyspaces at once.
         check_keyspace_limits(MAX_CONCURRENT_OPENS, 0).map_err(KeyspaceError::permanent)?;
         admit_keyspace(&status, &genesis).map_err(KeyspaceError::permanent)?;
-        let id = RandomState::new().hash_one(&name);
+        let id = random_u64();
         Ok(Some((Keyspace::new(name, id, home, genesis), rule)))
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use base::random::random_u64;
 use engine::peer_versions;
 use quorum::Epoch;
 use status::Role;
@@ -17,7 +18,6 @@ use super::clock_check::ClockSample;
 use super::error::ArchiverError;
 use super::mutant::{ArchiverMutant, mutated};
 use super::replica::Replica;
-use crate::group::options::random_u64;
 
 /// How often a cluster without `backup.url` checks whether a keyspace needs the history ID.
 const HISTORY_ID_POLL_INTERVAL: Duration = Duration::from_secs(1);
