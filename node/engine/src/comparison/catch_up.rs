@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use paxos::{Envelope, Message, Value};
+use paxos::Value;
+use paxos::wire::{Envelope, Message};
 use tracing::debug;
 
 use super::LogComparison;

@@ -33,6 +33,7 @@ mod publish;
 mod queries;
 mod reserve_usage;
 mod retention;
+mod run_loop;
 mod signals;
 mod vote_status;
 
@@ -41,14 +42,13 @@ use std::time::Duration;
 
 use control::leadership::min_successor_reluctance;
 use control::vote_check::VoteChecks;
-use futures_util::StreamExt;
 use paxos::effect::{Input, Output, Write};
 use paxos::{DiskSpace, Outcome, PeerPath, RejectionReason, Replica, Slot, Time};
 use quorum::NodeId;
 use status::{DiskStatus, Role};
 use storage::journal::{AppendError, Journal};
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 use tracing::warn;
 
 pub use applier::{Applier, ApplierError};
@@ -65,7 +65,6 @@ use base::clock::Clock;
 use transport::wire::{RELAYS_SINCE, VALUE_LOG_SINCE, VALUE_ROWS_SINCE};
 use transport::{InboundFrames, PortWatch, Transport};
 
-use self::signals::Signal;
 use crate::guard::JournalErrorHandler;
 use crate::leases::LeaseTable;
 use crate::memory::LogMemory;
@@ -75,16 +74,6 @@ use crate::requests::PendingRequests;
 use crate::slow_requests::{SlowRequestLog, StepTimer};
 use crate::snapshots::SnapshotManager;
 use crate::throttle::KeyspaceThrottle;
-
-/// The maximum number of inputs per channel that are passed to the core before its outputs are executed. This bounds
-/// the delay of outputs.
-const MAX_STEPS: usize = 2048;
-
-/// After this many inputs, the driver lets other tasks run even if more inputs are ready.
-const MAX_UNYIELDED_INPUTS: usize = 8;
-
-/// For how long after concurrent requests the driver expects more of them.
-const BATCHING_DURATION: Duration = Duration::from_millis(100);
 
 /// The task that runs the core of one log, and everything that it needs.
 pub struct Driver {
@@ -212,125 +201,6 @@ impl Driver {
         while let Ok(request) = self.requests.try_recv() {
             if let Input::Propose { id, .. } = request {
                 self.waiters.outcome(id, Outcome::Refused(RejectionReason::NotLeader));
-            }
-        }
-    }
-
-    async fn run_loop(&mut self, stop: watch::Receiver<bool>) -> Result<ExitReason, DriverError> {
-        let mut signals = self.subscribe(stop);
-        let mut internal_inputs = Vec::with_capacity(MAX_STEPS);
-        let mut frames = Vec::with_capacity(MAX_STEPS);
-        let mut requests = Vec::with_capacity(MAX_STEPS);
-        self.sample_backup_progress();
-        self.update_log_retention();
-        if let Some(slot) = self.drain_outputs()? {
-            return Ok(ExitReason::Install(slot));
-        }
-        let (mut timer, mut armed_for) = (std::pin::pin!(sleep_until(Instant::now())), None);
-        let (mut batches_until, mut unyielded) = (Time::ZERO, 0);
-        loop {
-            let deadline = self.deadline();
-            if armed_for.replace(deadline) != Some(deadline) || timer.is_elapsed() {
-                timer.as_mut().reset(self.instant(deadline));
-            }
-            let mut closed_port = None;
-            tokio::select! {
-                biased;
-                Some(signal) = signals.next() => match signal {
-                    Signal::Exit(reason) => return Ok(reason),
-                    Signal::PortClosed(peer) => closed_port = Some(peer),
-                    Signal::PeriodicTasksDue => {
-                        self.run_periodic_tasks();
-                        // C4: a repair trims the journal, which lacks the newest configuration while the disk is full.
-                        let is_full =
-                            self.publisher.core_space == DiskSpace::Exhausted || self.disk_on_reserve().is_some();
-                        if self.publisher.comparison.is_repair_requested() && !is_full {
-                            return Ok(ExitReason::Repair);
-                        }
-                    }
-                    Signal::Reconnected => self.report_losses(),
-                    Signal::PeersChanged => self.publish(),
-                    Signal::RequestCancelled => {}
-                },
-                count = self.internal_inputs.recv_many(&mut internal_inputs, MAX_STEPS) => {
-                    if count == 0 {
-                        return Ok(ExitReason::Stopped);
-                    }
-                }
-                count = self.frames.recv_many(&mut frames, MAX_STEPS) => {
-                    if count == 0 {
-                        return Ok(ExitReason::Stopped);
-                    }
-                }
-                count = self.requests.recv_many(&mut requests, MAX_STEPS) => {
-                    if count == 0 {
-                        return Ok(ExitReason::Stopped);
-                    }
-                }
-                () = &mut timer => {}
-            }
-            // Let ready tasks run first, so that the requests of other clients join this batch.
-            if !requests.is_empty() || unyielded >= MAX_UNYIELDED_INPUTS || self.clock.now() < batches_until {
-                unyielded = 0;
-                tokio::task::yield_now().await;
-            }
-            receive_available(&mut self.internal_inputs, &mut internal_inputs);
-            receive_available(&mut self.frames, &mut frames);
-            receive_available(&mut self.requests, &mut requests);
-            self.report_cancellations();
-            let now = self.clock.now();
-            unyielded += internal_inputs.len() + frames.iter().map(|inbound| inbound.frames.len()).sum::<usize>();
-            if requests.len() > 1 {
-                batches_until = now + BATCHING_DURATION;
-            }
-            let space_before = self.publisher.core_space;
-            let mut applied = None;
-            for input in internal_inputs.drain(..) {
-                if let Input::Space(level) = input {
-                    self.publisher.core_space = level;
-                }
-                self.step_timer.observe(&input, &self.slow_requests);
-                if let Input::Applied(slot) = input {
-                    applied = Some(slot);
-                    self.sample_backup_progress();
-                }
-                if let Input::SnapshotRefused { snapshot } = input
-                    && self.snapshots.lacks_space()
-                {
-                    self.replica.handle_input(now, Input::PostponeSnapshot(snapshot));
-                }
-                self.replica.handle_input(now, input);
-            }
-            self.update_pause(now, self.disk_on_reserve());
-            for inbound in frames.drain(..) {
-                self.receive(now, inbound);
-            }
-            // The peer's last frames come first, because they would refute the hint.
-            if let Some(peer) = closed_port {
-                self.report_closed_port(now, peer);
-            }
-            for request in requests
-                .drain(..)
-                .filter(|request| !self.waiters.is_cancelled_write(request))
-            {
-                self.replica.handle_input(now, request);
-            }
-            if self.vote_checks.deadline().is_some_and(|deadline| deadline <= now) {
-                self.answer_vote_checks(now);
-            }
-            if self.replica.deadline().0 <= now {
-                self.replica.handle_input(now, Input::Tick);
-            }
-            if let Some(slot) = self.drain_outputs()? {
-                return Ok(ExitReason::Install(slot));
-            }
-            if let Some(slot) = applied {
-                self.leases.on_applied(slot);
-                self.applied.notify_one();
-            }
-            if self.publisher.core_space != space_before || (applied.is_some() && self.publisher.is_stale_after_apply())
-            {
-                self.publish();
             }
         }
     }
@@ -577,14 +447,5 @@ impl Driver {
         if !tables.allows_value_rows() && peer_versions::check(&status, VALUE_ROWS_SINCE, "value rows").is_ok() {
             tables.allow_value_rows();
         }
-    }
-}
-
-/// Moves the inputs that are available without waiting into `to`, until `to` contains [`MAX_STEPS`] inputs.
-fn receive_available<T>(from: &mut mpsc::Receiver<T>, to: &mut Vec<T>) {
-    while to.len() < MAX_STEPS
-        && let Ok(next) = from.try_recv()
-    {
-        to.push(next);
     }
 }

@@ -21,6 +21,7 @@ mod canary;
 mod clock_difference;
 mod controller;
 pub(crate) mod disk;
+mod driver_builder;
 mod frame_router;
 mod gc;
 mod handles;

@@ -1,6 +1,5 @@
 //! One run of a group: a core and its background threads and tasks. A run lasts from opening a state until closing it.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,43 +9,27 @@ use base::random::random_u64;
 use base::reserved_thread::ReservedThread;
 use base::task_pool::TaskHandle;
 use control::recovery::RecoveryRecord;
-use control::vote_check::VoteChecks;
-use engine::driver::{
-    Applier, ApplierError, CommitNotices, Driver, DriverExit, ExitReason, LogPeers, LossCounts, MessageSender,
-    ReserveUsage, StatusPublisher,
-};
-use engine::leases;
-use engine::memory::LogMemory;
-use engine::requests::{PendingRequests, RequestInbox};
-use engine::slow_requests::StepTimer;
-use engine::snapshots::{SnapshotContext, SnapshotManager, SnapshotProgress};
+use engine::driver::{DriverExit, ExitReason};
+use engine::requests::PendingRequests;
 use paxos::effect::Input;
-use paxos::{DiskSpace, RecoveredState, Replica};
-use quorum::NodeId;
+use paxos::{RecoveredState, Replica};
 use status::{NodeStatus, Role};
 use storage::Store;
 use storage::journal::AppliedMark;
 use storage::machine::watch::{OpenWatches, WatchHub, WatchLimits};
-use storage::machine::{ApplyError, Reader, StateMachine};
-use storage::snapshot::SnapshotOrigin;
-use storage::tables::{RocksTables, StateSettings};
-use tokio::sync::{Notify, mpsc, watch};
+use storage::machine::{Reader, StateMachine};
+use storage::tables::RocksTables;
+use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet, block_in_place};
 use tracing::{Instrument, info, warn};
 use transport::InboundFrames;
 
-use super::controller::ControllerTask;
+use super::driver_builder::DriverBuilder;
 use super::gc::GcHandle;
 use super::lease_record::LeaseRecord;
 use super::log::OpenLog;
 use super::threads::RunThreads;
-use super::{
-    auto_compaction, canary, clock_difference, gc, layout_migration, local_reads, options, replay, reserve,
-    state_flusher,
-};
-
-/// The capacity of the channel from the helper threads to the core. They block when it is full.
-const CORE_CHANNEL_CAPACITY: usize = 4096;
+use super::{clock_difference, gc, layout_migration, options, replay, state_flusher};
 
 /// Timeout for readers to release the state. Normally they do so within milliseconds.
 const READER_RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -77,138 +60,40 @@ impl GroupRun {
         watches: OpenWatches,
         previous: Option<ExitReason>,
     ) -> Result<GroupRun, FatalError> {
-        let OpenLog {
-            settings,
-            node,
-            handles,
-            ..
-        } = log;
-        let (me, clock) = (log.me, node.clock);
-        machine.set_genesis(settings.genesis.clone());
-        machine.tables().time_writes(log.metrics.writes.clone());
-        engine::comparison::observe(
-            &mut machine,
-            handles.comparison.clone(),
-            node.hashes.clone(),
-            handles.guard.clone(),
-        )?;
+        let (settings, handles) = (&log.settings, &log.handles);
+        configure_machine(log, &mut machine)?;
         let lease_record = LeaseRecord::open(&settings.data_dir, settings.lease)?;
         let known_difference = clock_difference::load(settings)?;
         let (boot, mark) = begin_process(log, &machine, &mut recovered)?;
-        info!(promised = %recovered.promised, chosen = %recovered.chosen, applied = %recovered.applied, "recovered from journal");
+        let (promised, chosen, applied) = (recovered.promised, recovered.chosen, recovered.applied);
+        info!(%promised, %chosen, %applied, "recovered from journal");
         let (reader, flusher) = (machine.reader(), machine.flusher());
-        let sweeper = machine.garbage_collector();
-        let sweeper = sweeper.map_err(|error| {
-            FatalError(
-                handles
-                    .guard
-                    .condemn_if_damaged("cannot start garbage collection", &error),
-            )
-        })?;
+        let (pool, guard) = (&log.node.pools.storage, &handles.guard);
+        let collector = machine
+            .garbage_collector()
+            .map_err(|error| FatalError(guard.condemn_if_damaged("cannot start garbage collection", &error)))?;
         handles.current_state.set(reader.clone(), recovered.chosen);
         handles.swept.send_replace(reader.collected_revision());
         handles.leases.table.reset(machine.leases());
         let dispatcher = dispatcher(log, threads.watches, machine.hub(WatchLimits::default()), watches);
-        let restoring = replay::run(
-            handles.clone(),
-            &recovered,
-            WatchIntervals::new(&settings.timing).leaderless,
-        );
+        let leaderless = WatchIntervals::new(&settings.timing).leaderless;
+        let replay = replay::run(handles.clone(), &recovered, leaderless);
         let replica = create_core(log, boot, &reader, recovered, &lease_record, known_difference, previous);
-        let (clock_difference, differences) = watch::channel(replica.clock_difference());
-        let (core, news) = mpsc::channel::<Input>(CORE_CHANNEL_CAPACITY);
-        log.core.connect(core.clone());
-        let RequestInbox {
-            inputs,
-            waiters,
-            status,
-        } = handles.requests.open_inbox();
-        let (guard, failed) = (handles.guard.clone(), log.failed.clone());
-        let applier = Applier::start(
-            threads.applier,
-            (machine, mark),
-            (me, boot),
-            waiters.clone(),
-            handles.leases.table.clone(),
-            core.clone(),
-            move |stopped| match stopped {
-                ApplierError::Failed(ApplyError::Tables(error)) => guard.report("cannot apply log entries", &error),
-                // A full channel means that another failure is already being reported.
-                ApplierError::Failed(error @ ApplyError::Newer { .. }) => _ = failed.try_send(error.to_string()),
-                ApplierError::Superseded => _ = failed.try_send(ApplierError::SUPERSEDED.to_owned()),
-            },
-        );
-        let (pool, guard) = (&node.pools.storage, &handles.guard);
-        let state_flusher = state_flusher::start(log, reader.clone(), flusher, core.clone());
-        let sweeps = log.metrics.sweeps.clone();
-        let gc = gc::start(pool, sweeper, handles.swept.clone(), sweeps, guard.clone());
+        let (builder, inputs) = DriverBuilder::connect(log, boot, reader.clone(), frames);
+        let applier = builder.start_applier(threads.applier, machine, mark);
+        let state_flusher = state_flusher::start(log, reader.clone(), flusher, builder.core.clone());
+        let gc_metrics = log.metrics.sweeps.clone();
+        let gc = gc::start(pool, collector, handles.swept.clone(), gc_metrics, guard.clone());
         let layout_migration = layout_migration::start(pool, reader.clone(), handles.requests.clone(), guard.clone());
-        let (snapshots, progress) = snapshot_manager(log, boot, reader.clone(), core.clone());
-        let applied = Arc::new(Notify::new());
-        let mut tasks = tasks(log, reader.clone(), applied.clone(), core.clone());
-        let (blockers, blocker) = watch::channel(None);
-        let controller = ControllerTask::new(log, reader.clone(), core.clone(), blockers);
-        tasks.spawn(controller.run().in_current_span());
-        tasks.spawn(restoring);
+        let mut tasks = JoinSet::new();
+        let driver = builder.build(replica, applier, inputs, &mut tasks);
+        tasks.spawn(replay);
         tasks.spawn(lease_record.lower_after_expiry().in_current_span());
-        tasks.spawn(clock_difference::persist(settings.data_dir.clone(), differences).in_current_span());
-        let mut driver = Driver {
-            loss_counts: LossCounts::default(),
-            ports: node.transport.watch_ports(),
-            peers: LogPeers::new(settings, me, node.peers.clone()),
-            replica,
-            journal: log.journal.clone(),
-            journal_guard: log.journal_guard.clone(),
-            applier,
-            memory: LogMemory::new(&node.memory, settings.limits.cache_bytes),
-            outbound: MessageSender::new(node.transport.clone()),
-            commit_notices: CommitNotices::default(),
-            applied,
-            transport: node.transport.clone(),
-            frames,
-            internal_inputs: news,
-            core,
-            requests: inputs,
-            throttle: handles.throttle.clone(),
-            waiters: waiters.clone(),
-            leases: handles.leases.table.clone(),
-            vote_checks: VoteChecks::default(),
-            publisher: StatusPublisher {
-                fixed: options::fixed_status(settings),
-                status: status.clone(),
-                clock,
-                reader: reader.clone(),
-                waiters: waiters.clone(),
-                progress,
-                comparison: handles.comparison.clone(),
-                scrub: log.scrub.clone(),
-                backup: handles.backup.clone(),
-                blocker,
-                recovery: node.recovery.subscribe(),
-                space: log.space.clone(),
-                core_space: DiskSpace::Ample,
-                state: handles.current_state.clone(),
-                memory: node.memory.clone(),
-                draining: node.draining.clone(),
-                in_maintenance: node.in_maintenance.clone(),
-                peer_versions: node.peer_versions.clone(),
-                settings: settings.clone(),
-            },
-            metrics: handles.consensus.clone(),
-            slow_requests: handles.slow_requests.clone(),
-            step_timer: StepTimer::default(),
-            has_exceeded_retention: false,
-            reserve_usage: ReserveUsage::new(node.unmeasured_bytes.clone()),
-            clock,
-            clock_difference,
-            snapshots,
-        };
-        driver.peers.sync_with_core(&driver.replica, &node.transport);
         Ok(GroupRun {
             driver: tokio::spawn(driver.run(log.halt.clone()).in_current_span()),
             tasks,
-            waiters,
-            status,
+            waiters: builder.waiters,
+            status: builder.status,
             state_flusher,
             gc,
             layout_migration,
@@ -264,6 +149,20 @@ impl GroupRun {
             Ok(watches)
         })
     }
+}
+
+/// Gives the state machine its first configuration, its metrics and its observer.
+fn configure_machine(log: &OpenLog, machine: &mut StateMachine<RocksTables>) -> Result<(), FatalError> {
+    let (settings, node, handles) = (&log.settings, &log.node, &log.handles);
+    machine.set_genesis(settings.genesis.clone());
+    machine.tables().time_writes(log.metrics.writes.clone());
+    engine::comparison::observe(
+        machine,
+        handles.comparison.clone(),
+        node.hashes.clone(),
+        handles.guard.clone(),
+    )?;
+    Ok(())
 }
 
 /// Assigns a new process number, and updates `recovered` with the slot that the previous process had applied. Returns
@@ -342,88 +241,4 @@ fn dispatcher(
     let failed = move |error: &_| guard.report("cannot read events for watches", error);
     let metrics = log.metrics.watches.clone();
     log.handles.watches.start_dispatcher(thread, hub, metrics, failed)
-}
-
-/// Creates the manager that serves and fetches snapshots. Also returns the progress of incoming snapshots.
-fn snapshot_manager(
-    log: &OpenLog,
-    boot: u64,
-    reader: Reader<RocksTables>,
-    driver: mpsc::Sender<Input>,
-) -> (SnapshotManager, Arc<SnapshotProgress>) {
-    let (settings, progress) = (&log.settings, Arc::<SnapshotProgress>::default());
-    let parts = SnapshotContext {
-        comparison: log.handles.comparison.clone(),
-        guard: log.handles.guard.clone(),
-        reader,
-        dir: settings.data_dir.clone(),
-        reserve_bytes: settings.reserve_bytes,
-        identity: options::identity(settings, log.me),
-        origin: SnapshotOrigin {
-            cluster: settings.cluster.clone(),
-            cluster_id: settings.cluster_id(),
-            epoch: settings.genesis.epoch(),
-        },
-        boot,
-        rate_limit: settings.catch_up.rate_limit.clone(),
-        state: StateSettings::default(),
-        memory: log.node.memory.clone(),
-        driver,
-        metrics: log.metrics.snapshots.clone(),
-        progress: progress.clone(),
-    };
-    (SnapshotManager::new(parts), progress)
-}
-
-/// Starts the group's background tasks, such as automatic compaction, lease expiry and the canary.
-fn tasks(log: &OpenLog, reader: Reader<RocksTables>, applied: Arc<Notify>, core: mpsc::Sender<Input>) -> JoinSet<()> {
-    let OpenLog { node, handles, .. } = log;
-    let (settings, requests, stopping) = (&log.settings, &handles.requests, &node.stopping);
-    let timeout = settings.timing.request_timeout;
-    let mut tasks = JoinSet::new();
-    let reserve = reserve::run(
-        log.space_level.clone(),
-        log.space.clone(),
-        requests.clone(),
-        core.clone(),
-    );
-    tasks.spawn(reserve.in_current_span());
-    tasks.spawn(forward_maintenance(node.in_maintenance.clone(), core.clone()));
-    tasks.spawn(local_reads::run(settings.clone(), reader.clone(), applied, core).in_current_span());
-    let compacting = auto_compaction::run(
-        settings.clone(),
-        node.clock,
-        reader,
-        requests.clone(),
-        handles.throttle.clone(),
-        stopping.clone(),
-    );
-    tasks.spawn(compacting.in_current_span());
-    let expiring = leases::expire(
-        handles.leases.table.clone(),
-        requests.clone(),
-        timeout,
-        stopping.clone(),
-    );
-    tasks.spawn(expiring.in_current_span());
-    let canary = canary::run(
-        settings.canary,
-        timeout,
-        settings.limits.ready_lag,
-        requests.clone(),
-        log.metrics.canary.clone(),
-        stopping.clone(),
-    );
-    tasks.spawn(canary.in_current_span());
-    tasks
-}
-
-/// V6: keeps the core informed of the nodes in maintenance.
-async fn forward_maintenance(mut on_leave: watch::Receiver<BTreeSet<NodeId>>, core: mpsc::Sender<Input>) {
-    loop {
-        let nodes = on_leave.borrow_and_update().iter().copied().collect();
-        if core.send(Input::Maintenance(nodes)).await.is_err() || on_leave.changed().await.is_err() {
-            return;
-        }
-    }
 }
