@@ -1,5 +1,5 @@
 use super::super::testing::{apply_payload, reopened};
-use super::super::{BootstrapOptions, Command, hash_rows};
+use super::super::{BootstrapOptions, hash_rows};
 use super::ClientCaRequirement::{Dropped, Installed, Pending, Unset};
 use super::PolicyCommand::{DropClientCa, LimitSize, ReplaceClientCa, RequireClientCa};
 use super::*;
