@@ -71,7 +71,7 @@ pub enum Step {
     /// Let this time pass.
     Wait(Duration),
     /// The attempt has ended.
-    Done(RecoveryOutcome),
+    Done(Box<RecoveryOutcome>),
 }
 
 /// What an attempt has done, or would do.
@@ -149,7 +149,7 @@ impl Coordinator {
                 let outcome = self.plan(&survey, &logs)?;
                 self.space_check = outcome.is_needed.then(|| SpaceCheck::new(reports, &outcome.keyspaces));
                 if is_dry_run || !outcome.is_needed {
-                    (Stage::Executing(VecDeque::new()), Step::Done(outcome))
+                    (Stage::Executing(VecDeque::new()), Step::Done(outcome.into()))
                 } else {
                     let step = self.to_all(&Request::Seal(attempt, logs.clone()));
                     (Stage::Sealing { logs, predecessor }, step)
@@ -210,7 +210,7 @@ impl Coordinator {
     fn steps(&self, outcome: RecoveryOutcome, lease: Duration) -> VecDeque<Step> {
         let attempt = self.order.attempt;
         let Some(record) = outcome.record.clone().filter(|_| outcome.is_needed) else {
-            return [self.to_all(&Request::Unseal(attempt)), Step::Done(outcome)].into();
+            return [self.to_all(&Request::Unseal(attempt)), Step::Done(outcome.into())].into();
         };
         let mut writes = BTreeMap::<NodeId, BTreeMap<u64, Installation>>::new();
         for keyspace in &outcome.keyspaces {
@@ -242,7 +242,7 @@ impl Coordinator {
                     .collect(),
             ),
             self.to_all(&Request::Advance(attempt, RecoveryPhase::Finished)),
-            Step::Done(outcome),
+            Step::Done(outcome.into()),
         ]);
         steps
     }

@@ -155,7 +155,7 @@ impl Survivors {
             match coordinator.advance(&self.reports)? {
                 Step::Send(requests) => self.sent.extend(requests.into_values().inspect(assert_round_trip)),
                 Step::Wait(_) => {}
-                Step::Done(outcome) => return Ok(outcome),
+                Step::Done(outcome) => return Ok(*outcome),
             }
         }
     }

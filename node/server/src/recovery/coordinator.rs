@@ -94,7 +94,7 @@ impl RecoveryService {
                 full_disks = self.check_space(&check).await?;
             }
             let requests = match step {
-                Step::Done(outcome) => return Ok((outcome, full_disks)),
+                Step::Done(outcome) => return Ok((*outcome, full_disks)),
                 Step::Send(requests) => requests,
                 Step::Wait(duration) => {
                     sleep(duration).await;
