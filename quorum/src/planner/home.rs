@@ -21,17 +21,21 @@ const NOTICEABLE_MICROS: u64 = 5_000;
 const LOCAL_ROUND_TRIP_MICROS: u64 = 1_000;
 const STEP_MICROS: u64 = 10_000;
 
-/// Returns the default quorum system of a log in `home`. It is [the fastest one](plan_fastest_for_home), except that
+/// Returns the default quorum system of a log in `home`. It is [the fastest one](plan_for_home), except that
 /// with two regions every commit reaches both. If a region has a single voter, commits would depend on that node, so
 /// the result is then the cluster's own system or a majority.
 ///
 /// # Errors
-/// As [`plan_fastest_for_home`].
-pub fn plan_for_home(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<SystemSpec, PlanError> {
+/// As [`plan_for_home`].
+pub fn plan_durable_for_home(
+    cluster: &Configuration,
+    home: &str,
+    measured: &RoundTrips,
+) -> Result<SystemSpec, PlanError> {
     let usual = plan_request(cluster, home, measured)?;
     let durable = usual.clone().with_two_site_durability();
     if durable == usual {
-        return plan_fastest_for_home(cluster, home, measured);
+        return plan_for_home(cluster, home, measured);
     }
     let own = find_led_from(home, evaluate(&usual, cluster.spec())?)?;
     let is_durable = cluster.hazards_of(FailureDomain::Region).is_empty();
@@ -62,11 +66,7 @@ fn find_led_from(home: &str, choices: Vec<PlanChoice>) -> Result<PlanChoice, Pla
 ///
 /// # Errors
 /// [`PlanError`] if a round trip from `home` is unknown, or no system tolerates the default failures.
-pub fn plan_fastest_for_home(
-    cluster: &Configuration,
-    home: &str,
-    measured: &RoundTrips,
-) -> Result<SystemSpec, PlanError> {
+pub fn plan_for_home(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<SystemSpec, PlanError> {
     let usual = plan_request(cluster, home, measured)?;
     let own = find_led_from(home, evaluate(&usual, cluster.spec())?)?;
     // With two voters, the fastest quorum would be a single disk.

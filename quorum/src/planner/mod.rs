@@ -25,7 +25,7 @@ mod topology;
 
 pub use choice::{ChoiceReason, ClientLatency, Plan, PlanChoice};
 pub(crate) use home::{distance, is_noticeably_longer};
-pub use home::{plan_fastest_for_home, plan_for_home};
+pub use home::{plan_durable_for_home, plan_for_home};
 pub use load::{NodeCapacity, capacity};
 pub use outage::{OutageReport, outage};
 pub use request::{ClientShare, FailureCounts, PlanRequest};

@@ -3,7 +3,7 @@
 
 use quorum::goal::find_improvement;
 use quorum::latency::{RoundTrips, commit_cost};
-use quorum::planner::{plan_fastest_for_home, plan_for_home};
+use quorum::planner::{plan_durable_for_home, plan_for_home};
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Phase};
 
@@ -26,7 +26,7 @@ fn measured(cluster: &Configuration, apart: u64, mut seed: u64) -> RoundTrips {
 /// Returns the choice for home region `a`, and asserts that noise does not change it.
 fn chosen(regions: &[&str], system: &str, apart: u64) -> Configuration {
     let cluster = configuration(regions, system);
-    let choice = |seed| plan_for_home(&cluster, "a", &measured(&cluster, apart, seed)).expect("there is one");
+    let choice = |seed| plan_durable_for_home(&cluster, "a", &measured(&cluster, apart, seed)).expect("there is one");
     let first = choice(0);
     for seed in 1..5 {
         assert_eq!(choice(seed), first, "{regions:?}, {apart} apart, seed {seed}");
@@ -36,7 +36,7 @@ fn chosen(regions: &[&str], system: &str, apart: u64) -> Configuration {
 
 fn fastest(regions: &[&str], system: &str, apart: u64) -> Configuration {
     let cluster = configuration(regions, system);
-    let system = plan_fastest_for_home(&cluster, "a", &measured(&cluster, apart, 0));
+    let system = plan_for_home(&cluster, "a", &measured(&cluster, apart, 0));
     try_spec(regions, system.expect("there is one")).expect("safe")
 }
 
@@ -115,7 +115,7 @@ fn an_improvement_is_no_slower_and_survives_strictly_more() {
 #[test]
 fn a_round_trip_that_is_not_known_is_named() {
     let cluster = configuration(&["a", "b", "c"], "majority");
-    let refused = plan_for_home(&cluster, "a", &RoundTrips::default()).expect_err("nothing is measured");
+    let refused = plan_durable_for_home(&cluster, "a", &RoundTrips::default()).expect_err("nothing is measured");
     assert_eq!(refused.to_string(), "the round trip between a and b is not known");
 }
 

@@ -10,7 +10,7 @@ use client::survey::region::commits_alone;
 use control::assessment::added_risks;
 use quorum::goal::{SurvivalGoal, Survive};
 use quorum::latency::RoundTrips;
-use quorum::planner::{plan_fastest_for_home, plan_for_home};
+use quorum::planner::{plan_durable_for_home, plan_for_home};
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Proposal, SystemSpec};
 use settings::keyspace::DEFAULT;
@@ -282,7 +282,7 @@ impl<'a> KeyspaceSpec<'a> {
                 anyhow!(faults.join("\n"))
             });
         }
-        let system = plan_for_home(now, home, &live.round_trips()).unwrap_or_else(|reason| {
+        let system = plan_durable_for_home(now, home, &live.round_trips()).unwrap_or_else(|reason| {
             let is_default = now.spec() == live.newest().spec();
             let system = if is_default { "of default" } else { "majority" };
             self.print("info", &format!("using the quorum system {system}, because {reason}"));
@@ -357,7 +357,7 @@ fn describe_alternative(
                 options(&durable)
             ));
         }
-        let fastest = plan_fastest_for_home(planned, home, round_trips).ok();
+        let fastest = plan_for_home(planned, home, round_trips).ok();
         let fastest = fastest.and_then(|system| with_system(planned, system));
         if let Some(fastest) = fastest.filter(|fastest| commits_alone(fastest, home)) {
             return Some(format!(

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use control::assessment::Risk;
-use quorum::planner::plan_for_home;
+use quorum::planner::plan_durable_for_home;
 use quorum::{Configuration, Proposal, SystemSpec};
 use status::{MemberFitError, SystemChooser};
 use storage::machine::{Keyspace, PlacementRule};
@@ -63,9 +63,8 @@ impl MovePlanner<'_> {
                 .parse()
                 .map_err(|fault| refused(format!("--system is invalid: {fault}")))?,
             None if let Some(kept) = self.with_current_kind(rule, &members) => return Ok(kept),
-            None => {
-                plan_for_home(&members, &self.chooser.home, &self.chooser.round_trips).unwrap_or(SystemSpec::Majority)
-            }
+            None => plan_durable_for_home(&members, &self.chooser.home, &self.chooser.round_trips)
+                .unwrap_or(SystemSpec::Majority),
         };
         if voters(&members) == voters(self.present) && system != *self.present.spec() {
             return Err(refused(format!(
