@@ -70,7 +70,7 @@ pub(super) struct PlanArgs {
     #[command(flatten)]
     writes: WriteOptions,
     /// The failures that elections and commits must survive [default: a region and a node if there are three regions,
-    /// otherwise a node; with two regions, every commit must reach both]
+    /// otherwise a node; with two regions, commits reach both if possible]
     #[arg(long, value_name = "FAILURES")]
     survive: Option<FailureCounts>,
     /// The failures that elections must survive; overrides --survive
@@ -145,8 +145,7 @@ pub(super) fn run(plan: &PlanArgs) -> ExitCode {
 impl PlanArgs {
     fn compute(&self) -> Result<(PlanInput, PlanRequest, Planned)> {
         let input = self.input()?;
-        let requirements = self.requirements(&input)?;
-        let mut hypothetical = plan(&requirements)?;
+        let (requirements, mut hypothetical) = self.plan_preferring_durability(self.requirements(&input)?)?;
         let current = input
             .current
             .iter()
@@ -208,7 +207,7 @@ impl PlanArgs {
             .unwrap_or_else(|| FailureCounts::default_for(&input.members));
         let rate = self.writes.writes_per_second.unwrap_or(input.writes_per_second);
         let everywhere = self.everywhere || input.reads.everywhere;
-        let request = PlanRequest {
+        Ok(PlanRequest {
             members: input.members.clone(),
             regions,
             round_trips,
@@ -221,13 +220,20 @@ impl PlanArgs {
             commit_within: self
                 .commit_within
                 .map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),
-        };
-        let is_explicit = self.survive.or(self.electing).or(self.committing).is_some();
-        Ok(if is_explicit {
-            request
-        } else {
-            request.with_two_site_durability()
         })
+    }
+
+    /// With two regions, commits reach both, unless the options name other failures or rule that out.
+    fn plan_preferring_durability(&self, request: PlanRequest) -> Result<(PlanRequest, Planned)> {
+        let durable = request.clone().with_two_site_durability();
+        if self.survive.or(self.electing).or(self.committing).is_none()
+            && durable != request
+            && let Ok(planned) = plan(&durable)
+        {
+            return Ok((durable, planned));
+        }
+        let planned = plan(&request)?;
+        Ok((request, planned))
     }
 }
 
@@ -460,6 +466,18 @@ mod tests {
                 let (_, _, fast) = planned(&[&sites[..], &["--survive", "node"]].concat()).expect(nodes);
                 assert!(fast.choices[0].commit < 1_000, "{nodes}");
             }
+        }
+    }
+
+    #[test]
+    fn a_latency_limit_below_the_round_trip_of_two_sites_gets_the_faster_system_with_a_warning() {
+        let sites = ["--regions", "us-east-1,eu-west-1", "--nodes", "2,2"];
+        for (limit, is_risky) in [("10ms", true), ("500ms", false)] {
+            let options = [&sites[..], &["--max-commit-latency", limit]].concat();
+            let (input, request, plan) = planned(&options).expect(limit);
+            let text = table(&input, &request, &plan);
+            assert_eq!(plan.choices[0].commit < 10_000, is_risky, "{text}");
+            assert_eq!(text.contains("warning: "), is_risky, "{text}");
         }
     }
 
