@@ -47,8 +47,8 @@ pub enum RepairBlocker {
     /// An upgrade is in progress.
     #[error("the replicas run different releases: finish the upgrade")]
     ReleasesDiffer,
-    /// Neither a majority with equal rows responds, nor a trusted replica.
-    #[error("it waits for a majority of replicas with equal rows, or for a trusted replica")]
+    /// Neither a majority with equal rows responds, nor a trusted replica, or they lack slots that this one trimmed.
+    #[error("it waits for a majority of replicas with equal rows, or a trusted replica, to respond and catch up")]
     NoMajority,
     /// Another replica goes first, or does not know yet that it is outvoted.
     #[error("it waits for another diverged replica")]
@@ -135,6 +135,11 @@ impl Comparator {
         let basis = self
             .find_majority(view)
             .or_else(|blocker| self.find_trusted_peer().ok_or(blocker))?;
+        // Otherwise this state may be the only copy of acknowledged writes, and no snapshot would reach the journal.
+        let mut right = self.reports.iter().filter(|(peer, _)| !basis.wrong.contains(peer));
+        if !right.any(|(_, report)| report.applied() >= view.trimmed) {
+            return Err(RepairBlocker::NoMajority);
+        }
         let must_wait = self.reports.iter().any(|(peer, report)| match report.standing {
             Standing::Repairing => true,
             Standing::Outvoted => *peer < self.node && !report.is_blocked,

@@ -51,6 +51,8 @@ pub struct ComparisonView {
     pub is_leader: bool,
     /// Whether this replica is up to date, and the log commits.
     pub can_propose: bool,
+    /// The slot up to which this replica's journal is trimmed.
+    pub trimmed: u64,
     /// The reason why this node cannot set its state aside, if there is one.
     pub disk_blocker: Option<RepairBlocker>,
 }

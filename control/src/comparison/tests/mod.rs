@@ -128,6 +128,7 @@ impl Log {
             has_outdated_peer: false,
             is_leader: index == 0,
             can_propose: !self.replicas[index].is_empty,
+            trimmed: self.replicas[index].trimmed,
             disk_blocker: (self.replicas[index].repairs > 0).then_some(RepairBlocker::EvidenceExists),
         };
         for peer in &view.peers {

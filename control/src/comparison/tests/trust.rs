@@ -83,3 +83,16 @@ fn a_majority_prevails_over_a_decision() {
     assert_eq!(log.run(), [Majority, Outvoted, Majority]);
     assert_eq!(log.replicas[1].comparator.trust(), Err(TrustError::Outvoted));
 }
+
+#[test]
+fn a_state_is_kept_until_a_right_replica_has_the_slots_that_its_journal_lacks() {
+    for states in [&[1, 0][..], &[1, 0, 0]] {
+        let mut log = Log::new(states);
+        log.replicas[0].trimmed = 100;
+        log.run();
+        trust(&mut log, 1);
+        assert_eq!(log.run()[0], Outvoted);
+        (0..100).for_each(|_| log.append(false));
+        assert_eq!(log.run()[0], Repairing);
+    }
+}

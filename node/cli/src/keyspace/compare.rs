@@ -9,6 +9,7 @@ use client::survey::admin::in_keyspace;
 use control::comparison::{ComparisonStatus, Standing};
 use quorum::NodeId;
 use serde_json::json;
+use status::NodeStatus;
 
 use crate::keyspace_client::AdminTarget;
 use crate::output::print_step_with;
@@ -107,8 +108,14 @@ impl CompareArgs {
             .or_else(|| members().find(|member| node.parse() == Ok(member.node.0)))
             .with_context(|| format!("{node} is not a member of {name}"))?;
         let found = live.nodes.iter().find(|(_, status)| status.node == member.node.0);
-        let (endpoint, _) =
+        let (endpoint, trusted) =
             found.with_context(|| format!("{node} does not respond: pass its admin port with --endpoints"))?;
+        ensure!(
+            can_catch_up(trusted, live.nodes.iter().map(|(_, status)| status)),
+            "cannot trust {node}: it lacks the writes after slot {}, which remain only in the states that it would \
+             replace. Save its data, and trust an up-to-date replica",
+            trusted.applied
+        );
         let status = nodes
             .client()
             .at(vec![endpoint.clone()])
@@ -165,6 +172,22 @@ impl CompareArgs {
     }
 }
 
+/// Returns whether `trusted` can get the writes that it lacks without a snapshot of a state that differs from its own.
+fn can_catch_up<'a>(trusted: &NodeStatus, replicas: impl Iterator<Item = &'a NodeStatus>) -> bool {
+    let mut replicas = Vec::from_iter(replicas);
+    replicas.sort_by_key(|replica| replica.trimmed);
+    let differs = |replica: &NodeStatus| trusted.comparison.differing.iter().any(|peer| peer.0 == replica.node);
+    let equal = replicas.iter().filter(|replica| !differs(replica));
+    let mut reached = equal.map(|replica| replica.applied).fold(trusted.applied, u64::max);
+    for replica in replicas {
+        if replica.trimmed > reached {
+            return false;
+        }
+        reached = reached.max(replica.applied);
+    }
+    true
+}
+
 fn describe_mismatch(status: &ComparisonStatus) -> String {
     let peers = list_nodes(&status.differing);
     let finding = match status.standing {
@@ -181,4 +204,30 @@ fn describe_mismatch(status: &ComparisonStatus) -> String {
 
 fn list_nodes(nodes: &[NodeId]) -> String {
     Vec::from_iter(nodes.iter().map(|node| format!("node {node}"))).join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use quorum::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn a_replica_that_needs_the_snapshot_of_a_differing_one_cannot_catch_up() {
+        let replica = |node, trimmed, applied| NodeStatus {
+            node,
+            trimmed,
+            applied,
+            ..NodeStatus::default()
+        };
+        let mut trusted = replica(1, 0, 10);
+        trusted.comparison.differing = vec![NodeId(2), NodeId(3)];
+        let check = |others: &[NodeStatus]| can_catch_up(&trusted, others.iter());
+        assert!(check(&[]));
+        assert!(check(&[replica(2, 10, 90)]));
+        assert!(!check(&[replica(2, 11, 90)]));
+        assert!(!check(&[replica(2, 50, 90), replica(3, 0, 49)]));
+        assert!(check(&[replica(2, 50, 90), replica(3, 0, 50)]));
+        assert!(check(&[replica(2, 50, 90), replica(4, 50, 90)]));
+    }
 }

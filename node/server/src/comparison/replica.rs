@@ -103,6 +103,7 @@ impl LocalReplica {
                 && status.disk.enough
                 && !status.state_incomplete
                 && status.lag() <= self.ready_lag,
+            trimmed: status.trimmed,
             disk_blocker: None,
         }
     }
