@@ -18,6 +18,8 @@ pub struct BackupStatus {
     pub history: Option<String>,
     /// The last slot in the archive.
     pub archived_slot: u64,
+    /// The archive has every change up to this slot, because those after `archived_slot` change nothing.
+    pub covered_slot: Option<u64>,
     /// The newest revision that can be restored; 0 if there is none.
     pub archived_revision: i64,
     /// The age of the oldest change that cannot be restored yet; 0 if there is none, as in an idle keyspace.

@@ -181,6 +181,28 @@ async fn a_time_after_the_archive_is_restored_only_if_the_leader_confirms_an_idl
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_time_after_the_archive_includes_a_change_of_users_that_awaits_its_upload() {
+    let archive = tempfile::tempdir().expect("a directory");
+    let node = Node::start_with_interval(archive.path(), "5s").await;
+    node.create_orders().await;
+    etcdctl(node.orders, "put order/1 paid");
+    node.await_archived("orders", 2).await;
+    etcdctl(node.orders, "user add alice --no-password");
+    // A restore may lack the changes of the second before its time.
+    let read_uptime = async || Some(node.cluster.members[0].status().await?.uptime_seconds);
+    let changed = read_uptime().await.expect("it runs");
+    let is_later = async || read_uptime().await.filter(|uptime| *uptime > changed + 1);
+    node.cluster.until("the change has its time", is_later).await;
+    let restore = format!(
+        "backup restore orders --at {} --keyspace before -o json",
+        Timestamp::now()
+    );
+    run_until(&node.cluster, &words(&restore), r#""revision": 2"#).await;
+    let list_users = async || try_etcdctl(node.before, "user list").ok();
+    assert_eq!(node.cluster.until("the keyspace is served", list_users).await, "alice");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_lost_cluster_is_restored_from_its_archive_alone() {
     let archive = tempfile::tempdir().expect("a directory");
     let mut old = Node::start(archive.path()).await;

@@ -11,8 +11,8 @@ use status::NodeStatus;
 use super::live::LiveCluster;
 use super::origin::find_backup;
 
-/// How long the leader may take to publish a status that is new enough.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the leader may take to check its newest entries for changes.
+const TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns whether the leader confirms that nothing has changed between the end of the archive and `time`. The archive
@@ -29,13 +29,20 @@ pub(super) fn confirm(
     }
     let deadline = Instant::now() + TIMEOUT;
     let mut previous: Option<(NodeStatus, Duration)> = None;
+    // The last slot that can precede `time`. It is set once, because even an idle log grows.
+    let mut needed_slot = None;
     while Instant::now() < deadline {
         let elapsed = Timestamp::now().since(time);
-        let leader = fetch_leader(live, history);
-        let Some(leader) = leader.filter(|leader| is_fully_archived(leader, revision, last_slot)) else {
+        let Some(leader) = fetch_leader(live, history) else {
+            return false;
+        };
+        let Some(covered_slot) = find_covered_slot(&leader, revision, last_slot) else {
             return false;
         };
         if previous.is_some_and(|(earlier, elapsed)| is_current(&leader, &earlier, elapsed)) {
+            needed_slot.get_or_insert(leader.chosen);
+        }
+        if needed_slot.is_some_and(|needed| needed <= covered_slot) {
             return true;
         }
         previous = Some((leader, elapsed));
@@ -54,12 +61,12 @@ fn fetch_leader(live: &LiveCluster<'_>, history: &History) -> Option<NodeStatus>
     find_backup(leader, history).map(|_| leader.clone())
 }
 
-/// Returns whether the leader knows of no change after this end of the archive. Changes of leases and users make no
-/// revision, and show as a lag or as a later archived slot.
-fn is_fully_archived(leader: &NodeStatus, revision: i64, last_slot: Slot) -> bool {
-    let backup = leader.backup.as_ref().filter(|backup| backup.error.is_none());
-    leader.revision == revision
-        && backup.is_some_and(|backup| backup.lag_seconds == 0.0 && backup.archived_slot <= last_slot.0)
+/// Returns the slot up to which the leader has found no change after this end of the archive, or `None` if it knows of
+/// one or cannot tell. Changes of leases and users make no revision, and no lag before the archiver's next round.
+fn find_covered_slot(leader: &NodeStatus, revision: i64, last_slot: Slot) -> Option<u64> {
+    let backup = leader.backup.as_ref().filter(|backup| backup.error.is_none())?;
+    let is_unchanged = leader.revision == revision && backup.lag_seconds == 0.0 && backup.archived_slot <= last_slot.0;
+    backup.covered_slot.filter(|_| is_unchanged)
 }
 
 /// Returns whether `status` has all writes up to a time, given an `earlier` status that was requested `elapsed` after
@@ -90,6 +97,7 @@ mod tests {
         ] {
             let backup = Some(BackupStatus {
                 archived_slot,
+                covered_slot: Some(12),
                 lag_seconds,
                 error,
                 ..BackupStatus::default()
@@ -99,7 +107,11 @@ mod tests {
                 backup,
                 ..NodeStatus::default()
             };
-            assert_eq!(is_fully_archived(&leader, 5, Slot(9)), expected, "{leader:?}");
+            assert_eq!(
+                find_covered_slot(&leader, 5, Slot(9)),
+                expected.then_some(12),
+                "{leader:?}"
+            );
         }
     }
 

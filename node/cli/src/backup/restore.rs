@@ -16,7 +16,7 @@ use super::live::LiveCluster;
 use super::node_backup::{NodeBackup, hex};
 use super::origin;
 use super::placement::{DestinationState, RestorePlacement, not_empty};
-use super::point::{PointArgs, target_at_end};
+use super::point::PointArgs;
 use super::progress::ProgressDisplay;
 use super::revisions::RestorePoint;
 use super::source::{SourceArgs, choices};
@@ -277,6 +277,7 @@ impl RestoreArgs {
 }
 
 /// Like [`rebuild`], but accepts a time after the end of the archive if the keyspace has been idle since that end.
+/// Entries that the archive cannot date rule that out.
 pub(super) fn rebuild_allowing_idle(
     live: &LiveCluster<'_>,
     reader: &ArchiveReader,
@@ -286,14 +287,11 @@ pub(super) fn rebuild_allowing_idle(
 ) -> Result<RestoredKeyspace, RestoreError> {
     match (target, rebuild(reader, history, target, file)) {
         (Target::Time(time), Err(RestoreError::AfterEnd { end, last_slot, .. }))
-            if idle::confirm(live, history, end.revision, last_slot, time) =>
+            if last_slot == end.slot && idle::confirm(live, history, end.revision, last_slot, time) =>
         {
             let name = &history.id().keyspace;
-            eprintln!(
-                "the leader confirms that no key of {name} has changed since {}",
-                end.time
-            );
-            rebuild(reader, history, target_at_end(name, end, last_slot), file)
+            eprintln!("the leader confirms that {name} has not changed since {}", end.time);
+            rebuild(reader, history, Target::Slot(end.slot), file)
         }
         (_, rebuilt) => rebuilt,
     }

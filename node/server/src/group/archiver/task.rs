@@ -442,6 +442,7 @@ impl Archiver {
                 .history_id()
                 .map(|history| format!("{:016x}", history.cluster_id)),
             archived_slot: archived.0,
+            covered_slot: window.map(|_| archived.0.max(self.report.idle_until)),
             archived_revision: window.map_or(0, |window| window.end.revision),
             lag_seconds: 0.0,
             window_start: window.map(|window| window.unix_seconds().0),
