@@ -105,8 +105,8 @@ impl SystemChooser {
         }
     }
 
-    /// S4: returns the configuration with which a keyspace follows the `cluster`. It promotes no disk that a recovery has
-    /// excluded, because the other promotions would wait for it.
+    /// S4: returns the configuration with which a keyspace follows the `cluster`. It promotes no disk that a recovery
+    /// has excluded, because the other promotions would wait for it.
     ///
     /// # Errors
     /// Fails if no quorum system is found for the members.

@@ -31,8 +31,8 @@ impl LogChanges {
         }
     }
 
-    /// Returns whether a keyspace with the configuration `earlier` gets the system of `present` by itself, when it follows
-    /// these demotions and then the rejoin.
+    /// Returns whether a keyspace with the configuration `earlier` gets the system of `present` by itself, when it
+    /// follows these demotions and then the rejoin.
     fn derive(&self, earlier: &Configuration, present: &Configuration, chooser: &SystemChooser) -> bool {
         let mut members = earlier.members().to_vec();
         let demoted = members
@@ -109,8 +109,8 @@ impl RecoveryRecord {
         is_provisional.then_some(earlier)
     }
 
-    /// Adds the changes of this recovery that are still in effect to `next`, which the following one has recorded for the
-    /// configuration `present`.
+    /// Adds the changes of this recovery that are still in effect to `next`, which the following one has recorded for
+    /// the configuration `present`.
     pub(super) fn carry_over(&self, log: u64, present: &Configuration, next: &mut LogRecord) {
         let Some((before, pending)) = self.pending_changes(log) else {
             return;

@@ -53,8 +53,8 @@ pub enum RecoveryError {
     InvalidMembers(ConfigurationErrors),
     /// A survivor cannot finish the recovery, or cannot vote afterwards.
     #[error(
-        "node {node} needs {missing_mebibytes} MiB more disk space for the recovery, so nothing was changed. Enlarge its \
-         disk or free space there. Otherwise stop it and add it to --lost, which can worsen the verdicts"
+        "node {node} needs {missing_mebibytes} MiB more disk space for the recovery, so nothing was changed. Enlarge \
+         its disk or free space there. Otherwise stop it and add it to --lost, which can worsen the verdicts"
     )]
     NoSpace {
         /// The survivor.

@@ -40,8 +40,8 @@ impl Store {
         crate::inspect::size(dir).map_err(io::Error::other)
     }
 
-    /// Durably deletes a data directory that no node uses, and its entry `last` after all others. Mount points stay, with
-    /// the entries that their file systems have created.
+    /// Durably deletes a data directory that no node uses, and its entry `last` after all others. Mount points stay,
+    /// with the entries that their file systems have created.
     ///
     /// # Errors
     /// Returns the I/O error with its path. Also fails at a link to a directory, whose target may be in use.

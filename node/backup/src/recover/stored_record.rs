@@ -60,7 +60,7 @@ fn read_record(dir: &Path) -> Result<StoredRecord<'_>, RecoverError> {
     Ok(StoredRecord { dir, own, fenced_by })
 }
 
-/// Recognizes a directory that release 0.5 has fenced. A copy may have another name, or lack the journal with its owner.
+/// Recognizes a directory that release 0.5 has fenced. A copy may have another name, or lack its journal.
 fn is_fenced_by(dir: &Path, record: &RecoveryRecord) -> bool {
     let has_name = |dir: PathBuf| {
         dir.file_name()

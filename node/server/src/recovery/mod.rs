@@ -7,7 +7,7 @@
 //! | `changes` | a replica of each keyspace | makes the ordinary changes after a recovery and in a rejoin |
 //! | `monitor` | every node | learns of recoveries that it has missed |
 //! | `fenced` | a lost node that has returned | sets its data aside, and waits |
-//! | `rejoin`, `readmission` | the node that gets `synod recover --rejoin` | readmits the fenced nodes, and undoes the changes |
+//! | `rejoin`, `readmission` | the node that gets `synod recover --rejoin` | readmits nodes, and undoes the changes |
 //! | `space` | every survivor, and a node that rejoins | measures the disk space |
 //! | `fenced_data`, `fenced_reports` | every node | lists and deletes the data that was set aside |
 

@@ -98,7 +98,8 @@ function change(view) {
 }
 
 function recoveryWarnings({ verdict }) {
-  const warnings = verdict?.recovery_advice ? [{ title: "A recovery is not complete.", text: verdict.recovery_advice }] : [];
+  const advice = verdict?.recovery_advice;
+  const warnings = advice ? [{ title: "A recovery is not complete.", text: advice }] : [];
   const fenced = (verdict?.fenced_data ?? []).map(({ name }) => name).join(",");
   const text = `To review it: synod recover --delete-fenced ${fenced}`;
   return fenced ? [...warnings, { title: "Nodes keep data from before a recovery.", text }] : warnings;
