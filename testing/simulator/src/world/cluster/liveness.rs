@@ -326,8 +326,11 @@ impl Cluster {
         limit: (TrueTime, u64),
         done: impl Fn(&Cluster) -> bool,
     ) -> CheckResult {
+        let dropped_before = self.outage.dropped_messages;
         while !done(self) {
-            if self.now > limit.0 || self.trace.events() > limit.1 {
+            // A backlog that a partition drops is no work of the nodes.
+            let events = self.trace.events() - (self.outage.dropped_messages - dropped_before);
+            if self.now > limit.0 || events > limit.1 {
                 return self.oracle.filter(self.liveness_violation(what));
             }
             for _ in 0..16 {

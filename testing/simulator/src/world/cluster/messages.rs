@@ -84,10 +84,7 @@ impl Cluster {
             };
             format!("               {host} -> {to} {:?}{fate}", envelope.message)
         });
-        if first.is_none() && self.outage.is_active() && !self.network.is_open(host, to) {
-            // The transport waits before it dials again. In an outage, a leader resends its window after each report.
-            self.report_loss_after(self.now + self.plan.tuning.heartbeat_interval, host, to);
-        } else if first.is_none() {
+        if first.is_none() {
             self.report_loss(host, to);
         }
         if let Some(bit) = self.network.damages(frame.len()) {

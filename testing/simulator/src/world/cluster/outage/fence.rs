@@ -62,6 +62,7 @@ impl Cluster {
         if self.accepts(from, to) {
             return Ok(false);
         }
+        self.outage.dropped_messages += u64::from(!self.are_connected(from, to));
         if self.are_connected(from, to) {
             if self.responds(to) {
                 // The transport waits before it dials a peer again that has rejected it.

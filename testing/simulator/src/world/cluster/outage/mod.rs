@@ -81,6 +81,8 @@ pub(super) struct Outage {
     is_partitioned: bool,
     /// The latest messages from lost nodes, which arrive when the partition heals.
     held: VecDeque<Event>,
+    /// The number of messages that the partition has stopped.
+    pub(super) dropped_messages: u64,
     attempts: BTreeMap<u64, Attempt>,
     last_attempt: u64,
     planned: BTreeMap<u64, PlannedLog>,
@@ -108,6 +110,7 @@ impl Outage {
             overwritten: NodeSet::EMPTY,
             is_partitioned: false,
             held: VecDeque::new(),
+            dropped_messages: 0,
             attempts: BTreeMap::new(),
             last_attempt: 0,
             planned: BTreeMap::new(),
