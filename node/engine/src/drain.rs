@@ -97,9 +97,7 @@ impl DrainHandle {
 /// E4: transfers leadership if this node is the leader and another node is able to take over. Clients see a pause of
 /// about two round trips.
 pub async fn give_up_leadership(requests: &RequestHandle) {
-    let status = requests.status();
-    let is_only_member = matches!(&status.members[..], [only] if only.node == status.node);
-    if status.role != Role::Leader || is_only_member {
+    if requests.status().role != Role::Leader {
         return;
     }
     match requests.transfer_leadership(None, TRANSFER_TIMEOUT).await {
