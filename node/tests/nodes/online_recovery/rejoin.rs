@@ -98,7 +98,7 @@ async fn a_node_that_has_missed_a_second_recovery_rejoins_with_a_survivor_of_the
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn others_get_votes_before_the_rejoin_and_fenced_data_counts_until_it_is_deleted() {
     let mut cluster = Cluster::prepare_in_regions(&["dc1", "dc2", "dc3"], "majority");
-    let [orders] = cluster.members[0].serve_keyspaces(["orders"]);
+    let [[orders], ..] = [0, 1, 2].map(|index| cluster.members[index].serve_keyspaces(["orders"]));
     cluster.bootstrap().await;
     run(
         &cluster,
