@@ -196,21 +196,18 @@ async fn phase_1_quorum_of_disks_loses_nothing_and_a_viable_cluster_is_rejected(
 /// Two of four nodes have no quorum, but every commit needs one of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn half_of_a_majority_loses_nothing_and_a_keyspace_with_its_quorums_is_exported() {
-    let mut cluster = Cluster::start(4, "majority").await;
+    let mut cluster = Cluster::prepare_with(4, "majority", &[], "");
+    let ports = [0, 1, 2, 3].map(|index| cluster.members[index].serve_keyspaces(["orders"]));
+    cluster.bootstrap().await;
     run_until(
         &cluster,
         &words("keyspace create orders --home=region-1 --system=majority"),
         "is led from",
     )
     .await;
-    for member in &cluster.members {
-        let has_replica = async || {
-            member
-                .get("/keyspaces/orders/v1/status")
-                .await
-                .filter(|page| page.contains("\"healthy\""))
-        };
-        cluster.until("the node serves orders", has_replica).await;
+    // R19: a replica is evidence only once it has taken part in its log.
+    for [port] in ports {
+        crate::keyspaces::put_with_retry(&cluster, port, crate::support::put("k", "v")).await;
     }
     let expected = write_and_kill_all(&mut cluster).await;
     let recover = "recover --unsafe --settings n1.toml --from data-3 --from data-4";
