@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use proto::etcdserverpb::RangeRequest;
 
+use crate::keyspaces::put_with_retry;
 use crate::support::admin::{output_text, run_ok, run_until, words};
 use crate::support::{Cluster, Member, put, run_synod, synod_command};
 
@@ -137,11 +138,10 @@ async fn recovery_from_one_disk_of_three_reports_possible_losses() {
 /// Writes 200 keys and kills every node. Returns the acknowledged keys.
 async fn write_and_kill_all(cluster: &mut Cluster) -> BTreeMap<String, String> {
     let leader = cluster.leader().await;
-    let mut client = cluster.members[leader].client().await.expect("it listens");
     let mut expected = BTreeMap::new();
     for number in 0..200 {
         let key = format!("key/{number}");
-        client.put(put(&key, "1")).await.expect("a leader");
+        put_with_retry(cluster, cluster.members[leader].clients, put(&key, "1")).await;
         expected.insert(key, "1".to_owned());
     }
     for member in &mut cluster.members {
@@ -207,7 +207,7 @@ async fn half_of_a_majority_loses_nothing_and_a_keyspace_with_its_quorums_is_exp
     .await;
     // R19: a replica is evidence only once it has taken part in its log.
     for [port] in ports {
-        crate::keyspaces::put_with_retry(&cluster, port, crate::support::put("k", "v")).await;
+        put_with_retry(&cluster, port, put("k", "v")).await;
     }
     let expected = write_and_kill_all(&mut cluster).await;
     let recover = "recover --unsafe --settings n1.toml --from data-3 --from data-4";
