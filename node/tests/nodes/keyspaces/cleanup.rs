@@ -18,6 +18,8 @@ fn prepare(disk: &FaultyDisk) -> Cluster {
     let data = disk.directory().join("data").display().to_string();
     cluster.members[0].arguments = vec!["--data-dir".to_owned(), data];
     cluster.members[0].set("storage.reserve_bytes=4MiB");
+    // When the last files are freed depends on the periodic tasks, so they keep their production intervals.
+    cluster.members[0].fast_polling = false;
     // A compaction that has timed out cannot be repeated.
     cluster.set("timing.request_timeout=60s");
     cluster
