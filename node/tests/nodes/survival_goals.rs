@@ -87,13 +87,16 @@ async fn the_weights_follow_the_goal_the_home_and_the_members_until_a_system_end
     cluster.members[3].kill();
 
     // A client that does not know goals cannot end one by accident.
-    let mut proposal = newest(&status).proposal().clone();
-    (proposal.epoch.0, proposal.system) = (proposal.epoch.0 + 1, quorum::SystemSpec::Majority);
-    let request = json!({ "configuration": proposal }).to_string();
-    let answer = cluster.members[0]
-        .post("/v1/reconfigure", &request)
-        .await
-        .expect("it answers");
+    let request_majority = async || {
+        let status = await_keyspace(&cluster, 0, "default", "no change is in progress", |_| true).await;
+        let mut proposal = newest(&status).proposal().clone();
+        (proposal.epoch.0, proposal.system) = (proposal.epoch.0 + 1, quorum::SystemSpec::Majority);
+        let request = json!({ "configuration": proposal }).to_string();
+        let answer = cluster.members[0].post("/v1/reconfigure", &request).await?;
+        // The leader may take this epoch first, because it derives new weights when the round trips change.
+        (!answer.contains("the change must have epoch")).then_some(answer)
+    };
+    let answer = cluster.until("the change has the next epoch", request_majority).await;
     assert!(answer.contains("End the goal first"), "{answer}");
     let applied = run_ok(&cluster, &words("quorum apply --system majority")).await;
     assert!(
