@@ -39,6 +39,8 @@ paxos::mutants! {
     RepairReplaysLog = "repair-replays-log", "C15";
     /// A replica counts towards a majority together with the peer whose entries it has fetched.
     FetchedLogOutvotes = "fetched-log-outvotes", "C16";
+    /// A majority outvotes a replica although a new leader may have given it a corrupted vote.
+    ReproposedVoteOutvotes = "reproposed-vote-outvotes", "C18";
     /// An administrator's decision against one state also applies to the state that replaces it.
     TrustOutlivesState = "trust-outlives-state", "C17";
     /// The leader renews a lease for a node that has authorized the renewal with outdated users.

@@ -13,7 +13,8 @@ pub(super) struct Tally {
     pub(super) peers: BTreeMap<NodeId, u64>,
     /// The value of a majority of all replicas, among which no unconfirmed snapshot counts.
     pub(super) majority: Option<u64>,
-    /// Whether that is still a majority if replicas that may share a fetched entry count only once (C16).
+    /// Whether that is still a majority if replicas that may share a fetched entry count only once (C16), and no
+    /// election can explain why the others differ (C18).
     is_decisive: bool,
     is_unanimous: bool,
 }
@@ -47,9 +48,13 @@ impl Comparator {
         self.reports.retain(|peer, _| view.peers.contains(peer));
         let learners = view.learners.iter().filter_map(|learner| self.reports.get(learner));
         self.empty_learners = learners.filter(|report| report.digests.is_empty()).count();
+        self.merge_election_slots();
         let (known_mismatch, before, digests) = (self.record.mismatch_slot, self.standing(), self.list_digests());
         for own in digests.iter().rev() {
             let tally = self.tally(*own, |report| &report.digests);
+            if tally.is_unanimous || tally.majority == Some(own.value) {
+                self.record_match(own.slot);
+            }
             if tally.is_unanimous || tally.is_won() {
                 self.confirm_fetched(own.slot, |peer| tally.matches(peer));
             }
@@ -133,11 +138,17 @@ impl Comparator {
             self.peers.len() - self.empty_learners
         };
         let majority = votes.iter().find(|(_, voters)| 2 * voters.len() > replicas);
+        let is_decisive = majority.is_some_and(|(value, voters)| {
+            let all = peers.iter().chain([(&self.node, &own.value)]);
+            let mut differing = all.filter(|(_, other)| *other != value);
+            2 * self.count_independent(voters, own.slot) > replicas
+                && !differing.any(|(replica, _)| self.may_differ_by_election(*replica))
+        });
         Tally {
             own,
             is_unanimous: votes.len() == 1 && peers.len() == self.peers.len(),
             majority: majority.map(|(value, _)| *value),
-            is_decisive: majority.is_some_and(|(_, voters)| 2 * self.count_independent(voters, own.slot) > replicas),
+            is_decisive,
             peers,
         }
     }

@@ -8,11 +8,13 @@
 //! | `report` | what replicas tell each other |
 //! | `evaluation` | which states differ, and which of them a majority supports (C13) |
 //! | `provenance` | which replicas may share an error, because one has fetched entries from another (C16) |
+//! | `elections` | whether a majority may share an error, because a new leader has proposed a vote again (C18) |
 //! | `trust` | how an administrator decides a mismatch (C17) |
 //! | `actions` | when rows are hashed, and when a state is replaced (C15) |
 //! | `status` | the result, and what a suspect replica must not do (C14) |
 
 mod actions;
+mod elections;
 mod evaluation;
 mod provenance;
 mod report;
@@ -28,6 +30,7 @@ use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 
 pub use actions::{ComparisonAction, RepairBlocker};
+use elections::ElectionSlots;
 use provenance::FetchedEntries;
 use report::RecentDigests;
 pub use report::{Checksum, StateId, StateReport};
@@ -74,6 +77,7 @@ pub struct ComparisonRecord {
     repair_slot: u64,
     /// These entries are in the journal, which outlasts the state.
     fetched: Option<FetchedEntries>,
+    elections: ElectionSlots,
 }
 
 /// The part of the record that ends with its state.

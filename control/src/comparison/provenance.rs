@@ -1,6 +1,7 @@
 //! Tracks the log entries that a replica has fetched from peers, because they have every error of those peers (C16).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use quorum::NodeId;
 use serde::{Deserialize, Serialize};
@@ -17,20 +18,28 @@ pub(super) struct FetchedEntries {
 }
 
 impl Comparator {
-    /// Records that `peer` supplies the entries from `first` to `last`. Returns whether the record has changed.
-    pub fn on_fetched(&mut self, peer: NodeId, first: u64, last: u64) -> bool {
-        let first = first.max(self.applied() + 1);
-        if first > last || mutated(ControlMutant::FetchedLogOutvotes) {
+    /// Records that `peer` supplies the entries of `page`, and has those up to `available`. Returns whether the record
+    /// must be stored before the journal's next write.
+    pub fn on_fetched(&mut self, peer: NodeId, page: RangeInclusive<u64>, available: u64) -> bool {
+        let (first, page_end) = (*page.start().max(&(self.applied() + 1)), *page.end());
+        let is_covered = |fetched: &FetchedEntries| {
+            fetched.sources.contains(&peer) && fetched.first <= first && page_end <= fetched.last
+        };
+        if first > page_end
+            || self.record.fetched.as_ref().is_some_and(is_covered)
+            || mutated(ControlMutant::FetchedLogOutvotes)
+        {
             return false;
         }
-        let sources = BTreeSet::new();
+        // The range includes the following pages, so that they need not wait for the record again.
+        let (sources, last) = (BTreeSet::new(), page_end.max(available));
         let fetched = self
             .record
             .fetched
             .get_or_insert(FetchedEntries { sources, first, last });
-        let has_grown = first < fetched.first || last > fetched.last;
         (fetched.first, fetched.last) = (fetched.first.min(first), fetched.last.max(last));
-        fetched.sources.insert(peer) || has_grown
+        fetched.sources.insert(peer);
+        true
     }
 
     /// C14: returns whether `peer` must fetch the entry of `slot` elsewhere. Even an outvoted replica serves the

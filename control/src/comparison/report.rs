@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::elections::ElectionSlots;
 use super::provenance::FetchedEntries;
 use super::trust::TrustDecision;
 use super::{Comparator, RepairBlocker, Standing};
@@ -13,8 +14,8 @@ use super::{Comparator, RepairBlocker, Standing};
 const DIGEST_LEVELS: usize = 10;
 /// The number of newest slots whose digests are all kept. It exceeds the no-ops of a new leader (L13).
 const DIGEST_HISTORY: usize = 512;
-/// The maximum number of digests that a report has in order to confirm fetched entries.
-const MAX_EXTRA_DIGESTS: usize = 4;
+/// The maximum number of digests that a report has in order to confirm fetched or re-proposed entries.
+const MAX_EXTRA_DIGESTS: usize = 6;
 
 /// Tells a node's state from those that it has replaced.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,6 +86,7 @@ pub struct StateReport {
     pub(super) mismatch_slot: u64,
     pub(super) trusted_slot: u64,
     pub(super) fetched: Option<FetchedEntries>,
+    pub(super) elections: ElectionSlots,
     /// The peers against which an administrator has decided for this replica.
     pub(super) decisions: BTreeMap<NodeId, TrustDecision>,
 }
@@ -96,11 +98,12 @@ impl StateReport {
 }
 
 impl Comparator {
-    /// Returns the digests to compare. Those right after fetched entries confirm them despite a later mismatch.
+    /// Returns the digests to compare. Those right after fetched or re-proposed entries confirm them despite a later
+    /// mismatch.
     pub(super) fn list_digests(&self) -> Vec<Checksum> {
         let of_peers = self.reports.values().filter_map(|report| report.fetched.as_ref());
         let wanted = of_peers.chain(&self.record.fetched).map(|fetched| fetched.last);
-        self.digests.list(&wanted.collect())
+        self.digests.list(&wanted.chain(self.list_unmatched_slots()).collect())
     }
 
     /// Returns the report for the peers.
@@ -122,6 +125,7 @@ impl Comparator {
             mismatch_slot: self.record.mismatch_slot,
             trusted_slot: self.record.trusted_slot,
             fetched: self.record.fetched.clone(),
+            elections: self.record.elections,
             decisions: self.list_decisions(),
         }
     }

@@ -441,6 +441,16 @@ impl Journal {
         self.queue.push(writes)
     }
 
+    /// Makes the journal's thread call `hook` before each commit of writes, so that the caller can store data outside
+    /// the journal that must be durable before them.
+    ///
+    /// # Panics
+    /// Panics if the journal already has such a hook.
+    pub fn set_pre_commit_hook(&self, hook: impl Fn() + Send + Sync + 'static) {
+        let is_first = self.queue.pre_commit_hook.set(Box::new(hook)).is_ok();
+        assert!(is_first, "a journal has only one pre-commit hook");
+    }
+
     /// Waits until all submitted writes and trims are completed and reported, or the journal has failed. Write ids
     /// restart afterwards, so that a new replica can use the journal.
     pub fn wait_until_idle(&self) {

@@ -1,7 +1,7 @@
 //! The queue of writes for the journal thread.
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Condvar, Mutex, MutexGuard};
+use std::sync::{Condvar, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use paxos::Slot;
@@ -21,6 +21,8 @@ pub(super) struct WriteQueue {
     arrived: Condvar,
     max_writes: usize,
     max_bytes: usize,
+    /// See [`Journal::set_pre_commit_hook`](super::Journal::set_pre_commit_hook).
+    pub(super) pre_commit_hook: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 #[derive(Default)]
@@ -60,6 +62,7 @@ impl WriteQueue {
             arrived: Condvar::new(),
             max_writes,
             max_bytes,
+            pre_commit_hook: OnceLock::new(),
         }
     }
 

@@ -104,6 +104,9 @@ impl JournalWriter {
                 last,
             } = self.queue.take(requested_trim, maintenance_delay);
             requested_trim = trim;
+            if let Some(hook) = self.queue.pre_commit_hook.get().filter(|_| !writes.is_empty()) {
+                hook();
+            }
             let (changes, messages, newest) = self.merge_writes(writes, trim, trim_now);
             if let Err(error) = self.commit(&changes, bytes) {
                 return reporter.report(JournalError::Write(error.to_string()));
@@ -403,6 +406,32 @@ mod tests {
             "A3: the message of the lost write is not released"
         );
         assert_eq!(engine.committed.lock().expect("no other thread").len(), 2);
+    }
+
+    #[test]
+    fn the_hook_runs_before_each_commit() {
+        let engine = Arc::new(FullDisk {
+            commits_left: Mutex::new(2),
+            ..FullDisk::default()
+        });
+        let queue = Arc::new(WriteQueue::new(100, 1 << 20));
+        let (disk, (sender, calls)) = (engine.clone(), sync_channel(100));
+        let hook = move || sender.send(disk.committed.lock().unwrap().len()).unwrap();
+        assert!(queue.pre_commit_hook.set(Box::new(hook)).is_ok());
+        let hooks = WriterHooks {
+            release: Box::new(drop),
+            persisted: Box::new(drop),
+            failed: Box::new(|error| panic!("{error}")),
+        };
+        let metrics = JournalMetrics::register(&Registry::new()).expect("an empty registry");
+        let metadata = JournalMetadata::default();
+        let (thread, _) = spawn(engine, Arc::clone(&queue), metadata, Duration::ZERO, hooks, metrics).unwrap();
+        for id in 1..=2 {
+            queue.push(vec![vote(id)]).expect("an empty queue");
+            assert_eq!(calls.recv(), Ok(id as usize - 1));
+        }
+        queue.close();
+        thread.join().expect("the thread exits");
     }
 
     /// A disk whose writes block forever after a failure, as may happen with RocksDB.

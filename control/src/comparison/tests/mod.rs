@@ -1,5 +1,6 @@
 //! Runs the comparators of a log whose states are numbers. The right state is 0.
 
+mod elections;
 mod provenance;
 mod trust;
 
@@ -90,7 +91,7 @@ impl Log {
     /// Appends an entry that `to` fetches from `from`, and that is the cause of any error of `from`.
     fn fetch(&mut self, from: usize, to: usize) {
         let (slot, digest, receiver) = (self.slot + 1, self.replicas[from].digest, &mut self.replicas[to]);
-        receiver.comparator.on_fetched(NodeId(from as u64), slot, slot);
+        receiver.comparator.on_fetched(NodeId(from as u64), slot..=slot, slot);
         receiver.digest = receiver.digest.max(digest);
         self.append(false);
     }

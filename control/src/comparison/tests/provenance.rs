@@ -76,3 +76,11 @@ fn an_outvoted_replica_serves_only_entries_that_no_right_one_has() {
         before_restart == [true, false] && withholds(&log, 2)
     });
 }
+
+#[test]
+fn the_record_is_stored_only_for_a_page_that_it_does_not_cover() {
+    let mut comparator = Comparator::default();
+    let pages = [(1, 1..=10, 30), (1, 11..=30, 35), (1, 31..=35, 35), (2, 31..=35, 35)];
+    let must_store = pages.map(|(peer, page, available)| comparator.on_fetched(NodeId(peer), page, available));
+    assert_eq!(must_store, [true, false, true, true]);
+}

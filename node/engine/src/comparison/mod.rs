@@ -1,11 +1,11 @@
 //! One log's part in the comparison of replicas. [`control::comparison`] decides, and the server exchanges the reports
 //! of all logs.
 
-mod catch_up;
 mod hasher;
+mod provenance;
 mod record_file;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::failure::{FatalError, during};
@@ -26,8 +26,8 @@ pub struct LogComparison {
     pub file: RecordFile,
     /// The open state, and if it must be set aside, the slot up to which the journal is trimmed.
     repair: Mutex<(StateId, Option<Slot>)>,
-    /// Whether a task is about to store the record.
-    is_save_queued: AtomicBool,
+    /// Whether the record must be stored before the journal's next commit.
+    is_save_due: AtomicBool,
     /// The number of threads that hash the rows.
     hashers: watch::Sender<usize>,
 }
@@ -77,10 +77,7 @@ impl LogComparison {
     /// # Errors
     /// Returns the I/O error.
     pub fn save(&self) -> std::io::Result<()> {
-        self.file.save(|| {
-            self.is_save_queued.store(false, Ordering::SeqCst);
-            self.comparator().record().clone()
-        })
+        self.file.save(|| self.comparator().record().clone())
     }
 
     /// C15: performs the requested repair on the closed state, so that only a snapshot can rebuild it. Blocks.

@@ -240,6 +240,10 @@ impl Driver {
         others.into_iter().flatten().fold(self.replica.deadline().0, Time::min)
     }
 
+    fn alpha(&self) -> u64 {
+        self.replica.configuration().alpha()
+    }
+
     fn instant(&self, at: Time) -> Instant {
         self.clock
             .instant(at)
@@ -269,7 +273,7 @@ impl Driver {
                 continue;
             }
             match frames::decode(inbound.from, frame) {
-                Ok(envelope) if !self.publisher.comparison.admit(&envelope) => {}
+                Ok(envelope) if !self.publisher.comparison.admit(&envelope, self.alpha()) => {}
                 Ok(envelope) => {
                     if full_disk.is_some() && !self.update_pause(now, full_disk) {
                         self.reserve_usage.record_message(&envelope.message);
@@ -337,6 +341,7 @@ impl Driver {
         self.reserve_usage.record_writes(on_reserve);
         if let Some(first) = writes.first() {
             self.step_timer.begin_write(first.id);
+            self.publisher.comparison.record_writes(&writes, self.alpha());
             self.journal.append(writes)?;
         }
         self.release_delayed(now)?;

@@ -64,6 +64,7 @@ impl Group {
         // The error of opening the store comes first, because it says what to do.
         let was_damaged = was_damaged.map_err(during("cannot read the data directory"))?;
         let comparison = LogComparison::load(&settings).map_err(during("cannot read comparison.json"))?;
+        comparison.attach_to(&store.journal);
         let threads = RunThreads::reserve()?;
         let newest = store.recovered.configurations.as_ref().map(Configurations::newest);
         let members = newest.unwrap_or(&settings.genesis).members().len();

@@ -75,6 +75,33 @@ async fn a_copied_entry_outvotes_nobody_and_a_repair_does_not_replay_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_corrupted_vote_that_a_new_leader_proposes_again_outvotes_nobody() {
+    let mut cluster = Cluster::prepare(3, "majority");
+    start_without_second_node(&mut cluster).await;
+    put_with_retry(&cluster, cluster.members[0].clients, put("key", &right_value())).await;
+    // As after a power failure, node 3 does not know that its last vote was chosen.
+    [2, 0].into_iter().for_each(|index| cluster.members[index].kill());
+    let data = cluster.members[2].data();
+    std::fs::remove_file(data.join("journal/APPLIED")).expect("the file exists");
+    std::fs::remove_dir_all(data.join("state")).expect("a state");
+    assert!(corrupt_value(&data, b"RIGHT-"), "the value is in no file");
+    [1, 2].into_iter().for_each(|index| cluster.members[index].start(false));
+    put_with_retry(&cluster, cluster.members[1].clients, put("other", "1")).await;
+    // What the election has copied must outlast a crash.
+    [1, 2].into_iter().for_each(|index| cluster.members[index].kill());
+    cluster.members.iter_mut().for_each(|member| member.start(false));
+    let undecided = "node 2, node 3, and no majority decides";
+    run_until(&cluster, &words("keyspace compare"), undecided).await;
+
+    run_ok(&cluster, &words("keyspace compare default --trust n1")).await;
+    for index in [1, 2] {
+        cluster.await_message(index, "resumed from installed snapshot").await;
+    }
+    assert_eq!(cluster.await_agreement().await[0].1, right_value().as_bytes());
+    assert_eq!(has_evidence(&cluster, ""), [false, true, true]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dispute_pauses_the_archive_until_a_decision_that_needs_no_quorum() {
     let mut cluster = Cluster::prepare(3, "majority");
     let archive = cluster.directory.path().join("archive");

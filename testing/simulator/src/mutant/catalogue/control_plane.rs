@@ -229,6 +229,13 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             expected: Elsewhere(Replies),
         },
         CatalogueEntry {
+            name: "reproposed-vote-outvotes",
+            title: "A re-proposed vote counts as many",
+            change: "A majority outvotes a replica although a new leader may have given it a corrupted vote.",
+            outcome: "A slot is chosen again with the wrong value, and the replica with the right one is repaired.",
+            expected: Elsewhere(Replies),
+        },
+        CatalogueEntry {
             name: "trust-outlives-state",
             title: "A decision against a node",
             change: "An administrator's decision against one state also applies to the state that replaces it.",
