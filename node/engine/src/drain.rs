@@ -17,6 +17,9 @@ use crate::requests::RequestHandle;
 /// The timeout for a leadership transfer.
 pub const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a drain waits for the status to show it.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The timeouts of a drain.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct DrainTimeouts {
@@ -74,6 +77,12 @@ impl DrainHandle {
             info!(linger = ?timeouts.linger, timeout = ?timeouts.timeout, "drain started");
         }
         give_up_leadership(requests).await;
+        // Probes read the published status. A driver that hangs must not prevent the drain.
+        let _ = timeout_at(
+            end.min(now + STATUS_TIMEOUT),
+            requests.wait_for_status(|status| status.draining),
+        )
+        .await;
         sleep(linger.saturating_duration_since(Instant::now())).await;
         // The node may have been a candidate when the drain began, and have become the leader since.
         give_up_leadership(requests).await;
@@ -97,7 +106,9 @@ impl DrainHandle {
 /// E4: transfers leadership if this node is the leader and another node is able to take over. Clients see a pause of
 /// about two round trips.
 pub async fn give_up_leadership(requests: &RequestHandle) {
-    if requests.status().role != Role::Leader {
+    let status = requests.status();
+    let is_only_member = matches!(&status.members[..], [only] if only.node == status.node);
+    if status.role != Role::Leader || is_only_member {
         return;
     }
     match requests.transfer_leadership(None, TRANSFER_TIMEOUT).await {

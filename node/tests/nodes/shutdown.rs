@@ -56,3 +56,14 @@ async fn a_node_waits_while_another_only_restarts_unless_it_is_forced() {
     run_ok(&cluster, &force).await;
     assert!(!restart.await.expect("no panic"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_stops_without_a_failed_leadership_transfer() {
+    let mut cluster = Cluster::start(1, "majority").await;
+    cluster.members[0].stop();
+    let log = cluster.members[0].read_log();
+    assert!(
+        log.contains("became leader") && !log.contains("leadership transfer"),
+        "{log}"
+    );
+}

@@ -104,7 +104,7 @@ impl Driver {
                 }
             }
             Signal::Reconnected => self.report_losses(),
-            Signal::PeersChanged => self.publish(),
+            Signal::StatusChanged => self.publish(),
             Signal::RequestCancelled => {}
         }
         None

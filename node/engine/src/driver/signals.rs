@@ -25,7 +25,8 @@ pub(super) enum Signal {
     PeriodicTasksDue,
     /// A connection was replaced, so messages may have been lost.
     Reconnected,
-    PeersChanged,
+    /// The peers have changed, or a drain has begun.
+    StatusChanged,
     RequestCancelled,
 }
 
@@ -59,7 +60,11 @@ impl Driver {
         });
         let peers = unfold(self.peers.changed.clone(), |changed| async {
             changed.notified().await;
-            Some((Signal::PeersChanged, changed))
+            Some((Signal::StatusChanged, changed))
+        });
+        let drains = unfold(self.publisher.draining.clone(), |mut draining| async {
+            draining.changed().await.ok()?;
+            Some((Signal::StatusChanged, draining))
         });
         let cancellations = unfold(self.waiters.clone(), |waiters| async {
             waiters.wait_for_cancellation().await;
@@ -71,6 +76,7 @@ impl Driver {
             ticks.boxed(),
             reconnections.boxed(),
             peers.boxed(),
+            drains.boxed(),
             cancellations.boxed(),
         ])
     }
