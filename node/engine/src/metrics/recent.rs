@@ -14,6 +14,8 @@ use crate::requests::RequestHandle;
 const WINDOW: Duration = Duration::from_secs(60);
 /// How often the counters are sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// No log makes this many revisions between two samples, so such a step is the bump of a recovery or a rollback.
+const MIN_REVISION_BUMP: i64 = 10_000_000;
 
 /// Samples of the request counters over the last minute, one per second.
 pub struct RecentStats {
@@ -83,10 +85,18 @@ impl RecentStats {
 /// Earlier samples would inflate the rate: a starting node knows no revision until it has read its disk, and an empty
 /// store may jump to the revision of a backup.
 fn write_rate(samples: &VecDeque<(Instant, RequestTotals)>, revision: i64, now: Instant) -> f64 {
-    let known = samples.iter().find(|(_, totals)| totals.revision > 1);
-    known.map_or(0.0, |(at, totals)| {
-        (revision - totals.revision) as f64 / (now - *at).max(SAMPLE_INTERVAL).as_secs_f64()
-    })
+    let mut known = samples.iter().filter(|(_, totals)| totals.revision > 1);
+    let Some((since, first)) = known.next() else {
+        return 0.0;
+    };
+    let (mut previous, mut writes) = (first.revision, 0);
+    for next in known.map(|(_, totals)| totals.revision).chain([revision]) {
+        let step = next - std::mem::replace(&mut previous, next);
+        if (0..MIN_REVISION_BUMP).contains(&step) {
+            writes += step;
+        }
+    }
+    writes as f64 / (now - *since).max(SAMPLE_INTERVAL).as_secs_f64()
 }
 
 fn summarize(before: &RequestTotals, after: &RequestTotals, span: Duration) -> RequestSummary {
@@ -177,6 +187,9 @@ mod tests {
         let samples = VecDeque::from([sample(0, 0), sample(10, 1_000_000), sample(20, 1_000_050)]);
         let rate = write_rate(&samples, 1_000_060, begin + Duration::from_secs(30));
         assert!((rate - 3.0).abs() < 1e-9, "{rate}");
+        let bumped = VecDeque::from([sample(0, 100), sample(10, 150), sample(20, 1_000_000_150)]);
+        let rate = write_rate(&bumped, 1_000_000_160, begin + Duration::from_secs(30));
+        assert!((rate - 2.0).abs() < 1e-9, "{rate}");
         let nothing = VecDeque::from([sample(0, 0)]);
         assert!(write_rate(&nothing, 5, begin).abs() < 1e-9);
     }
