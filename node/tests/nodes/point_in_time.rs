@@ -164,6 +164,8 @@ async fn a_time_after_the_archive_is_restored_only_if_the_leader_confirms_an_idl
     let time = Timestamp::now();
     let restore = format!("backup restore orders --at {time} --to idle.snap -o json");
     run_until(&node.cluster, &words(&restore), r#""revision": 2"#).await;
+    let restore_all = format!("backup restore --all --at {time} --to all");
+    run_until(&node.cluster, &words(&restore_all), "orders.snap, with revision 2").await;
     let rollback = format!("backup rollback orders --at {time} --dry-run");
     run_until(&node.cluster, &words(&rollback), "returns to revision 2").await;
     node.assert_refused(

@@ -7,13 +7,14 @@ use archive::{ArchiveReader, History, RestoreError, RestoredKeyspace, Target};
 use settings::keyspace::DEFAULT;
 
 use super::command_line::PrintedCommand;
+use super::idle;
 use super::live::LiveCluster;
 use super::node_backup::{NodeBackup, hex};
 use super::omissions::Omissions;
 use super::origin;
 use super::placement::{DestinationState, resolve_unplaced};
 use super::point::target_at_end;
-use super::restore::{RestoreArgs, rebuild, restored_json};
+use super::restore::{RestoreArgs, rebuild, rebuild_allowing_idle, restored_json};
 use super::revisions::RestorePoint;
 use super::source::choices;
 use crate::keyspace::PlacementChoice;
@@ -169,12 +170,23 @@ fn rebuild_all(
     omissions: &mut Omissions<'_>,
 ) -> Result<Vec<RebuiltKeyspace>> {
     let target = args.target();
-    check_time(reader, histories, target)?;
+    let is_after_all = check_time(args, live, reader, histories)?;
     let rebuild_one = |history: &History| {
         let name = history.id().keyspace.clone();
         let file = dir.join(format!("{name}.snap"));
-        let restored = match rebuild(reader, history, target, &file) {
-            Err(RestoreError::AfterEnd { end, last_slot, .. }) => {
+        let rebuilt = match is_after_all {
+            true => rebuild_allowing_idle(live, reader, history, target, &file),
+            false => rebuild(reader, history, target, &file),
+        };
+        let restored = match rebuilt {
+            Err(RestoreError::AfterEnd { end, last_slot, .. }) if !is_after_all => {
+                if idle::has_later_changes(live, history, end.revision, last_slot) {
+                    eprintln!(
+                        "warning: the archive of {name} ends at {}, and its leader has later changes. To include \
+                         those before the requested time, repeat the command when they are archived",
+                        end.time
+                    );
+                }
                 rebuild(reader, history, target_at_end(&name, end, last_slot), &file)
             }
             restored => restored,
@@ -216,18 +228,30 @@ fn skip_advice(name: &str) -> String {
     format!("{name} cannot be restored (--skip {name} leaves it out)")
 }
 
-/// Refuses a time after the end of every keyspace's archive.
-fn check_time(reader: &ArchiveReader, histories: &[History], target: Target) -> Result<()> {
-    let Target::Time(time) = target else { return Ok(()) };
+/// Returns whether the target is a time after the end of every keyspace's archive. Fails in that case unless the
+/// archived cluster runs, because only its leaders can confirm that it has been idle.
+fn check_time(
+    args: &RestoreArgs,
+    live: &LiveCluster<'_>,
+    reader: &ArchiveReader,
+    histories: &[History],
+) -> Result<bool> {
+    let Target::Time(time) = args.target() else {
+        return Ok(false);
+    };
     let mut ends = Vec::new();
     for history in histories {
         let timeline = reader.block_on(history.recent_timeline())?;
         ends.extend(timeline.windows().last().map(|window| window.to.time));
     }
-    if let Some(end) = ends.into_iter().max().filter(|end| *end < time) {
+    let Some(end) = ends.into_iter().max().filter(|end| *end < time) else {
+        return Ok(false);
+    };
+    let is_archived_by = |node: &NodeBackup| histories.iter().any(|history| node.owns(history.id()));
+    if !live.default.as_ref().is_ok_and(is_archived_by) {
         bail!("{time} is after the archive, which ends at {end}; --latest restores the end of the archive");
     }
-    Ok(())
+    Ok(true)
 }
 
 fn print_restored(one: &RebuiltKeyspace, place: &str) {

@@ -51,6 +51,12 @@ pub(super) fn confirm(
     false
 }
 
+/// Returns whether a running leader knows of changes after this end of the archive, or fails to archive.
+pub(super) fn has_later_changes(live: &LiveCluster<'_>, history: &History, revision: i64, last_slot: Slot) -> bool {
+    let leader = live.default.as_ref().ok().and_then(|_| fetch_leader(live, history));
+    leader.is_some_and(|leader| find_covered_slot(&leader, revision, last_slot).is_none())
+}
+
 /// Returns the status of the leader that archives to `history`.
 fn fetch_leader(live: &LiveCluster<'_>, history: &History) -> Option<NodeStatus> {
     let mut replicas = live.fetch_replicas(&history.id().keyspace).ok()?;
