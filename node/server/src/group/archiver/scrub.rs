@@ -19,6 +19,8 @@ use super::source::LogSource;
 const BYTES_PER_CHECK: u32 = 1 << 20;
 /// A smaller read counts as this many bytes, which limits the number of requests.
 const MIN_READ_BYTES: u64 = 32 << 10;
+/// A larger base is read faster, in the time of this size, because a new leader must begin it again.
+const MAX_PACED_BASE_BYTES: u64 = 64 << 20;
 /// A pass reads as many bytes of older objects as the newest state has, but at least this many.
 const MIN_OLDER_BYTES: u64 = 4 << 20;
 
@@ -43,6 +45,20 @@ impl ScrubObject {
     fn cost(&self) -> u64 {
         self.bytes.max(MIN_READ_BYTES)
     }
+
+    /// Returns the bytes that are read ahead of the budget.
+    fn bytes_ahead(&self) -> u64 {
+        match self.name {
+            ObjectName::Base(_) => self.bytes - self.bytes / base_speedup(self.bytes),
+            ObjectName::Segment(_) => 0,
+        }
+    }
+}
+
+/// Returns how many times faster than the average rate a base of this size is read.
+fn base_speedup(size: u64) -> u64 {
+    let max_speedup = u64::from(BYTES_PER_CHECK) / MIN_READ_BYTES;
+    size.div_ceil(MAX_PACED_BASE_BYTES).clamp(1, max_speedup)
 }
 
 /// Returns the index of the object that holds a random byte, or 0 if there are no objects.
@@ -183,7 +199,7 @@ pub(super) struct Scrubber {
 impl Scrubber {
     /// A problem with the newest state ends the pass, so that the repair begins.
     pub(super) async fn run(&self, pass: ScrubPass) -> ScrubOutcome {
-        let mut outcome = ScrubOutcome::Unchanged;
+        let (mut outcome, mut bytes_ahead) = (ScrubOutcome::Unchanged, 0);
         for (object, is_newest) in pass.list_in_order() {
             match self.update_marker(object).await {
                 Ok((_, true)) if is_newest => return ScrubOutcome::MarkerChanged,
@@ -193,13 +209,22 @@ impl Scrubber {
                         return ScrubOutcome::Cold(base);
                     }
                 }
+                Ok((Condition::Intact | Condition::Damaged, _)) => bytes_ahead += object.bytes_ahead(),
                 Ok(_) => {}
-                Err(ArchiverError::Interrupted) => break,
+                Err(ArchiverError::Interrupted) => return outcome,
                 Err(error) => {
                     warn!(%error, "failed to read back an object of the archive");
                     self.source.count_error("scrub");
                     tokio::time::sleep(self.destination.settings.interval).await;
                 }
+            }
+        }
+        // This pause restores the average rate.
+        while bytes_ahead >= MIN_READ_BYTES && matches!(outcome, ScrubOutcome::Unchanged) {
+            let bytes = bytes_ahead.min(BYTES_PER_CHECK.into());
+            bytes_ahead -= bytes;
+            if self.wait_for_budget(bytes).await.is_err() {
+                break;
             }
         }
         outcome
@@ -249,7 +274,7 @@ impl Scrubber {
         let (mut decoder, mut checksum) = (Decoder::default(), None);
         for start in (0..size).step_by(BYTES_PER_CHECK as usize) {
             let end = size.min(start + u64::from(BYTES_PER_CHECK));
-            self.wait_for_budget(end - start).await?;
+            self.wait_for_budget((end - start) / base_speedup(size)).await?;
             let _permit = self.destination.limits.scrubs.acquire().await;
             let bytes = match Condition::extract_bytes(history.read_content(&key, Some(start..end)).await?) {
                 Ok(bytes) => bytes,
@@ -291,6 +316,15 @@ mod tests {
     use archive::Timestamp;
 
     use super::*;
+
+    #[test]
+    fn a_large_base_takes_the_time_of_a_small_one() {
+        let paced = |mebibytes: u64| {
+            let bytes = mebibytes << 20;
+            (bytes - ScrubObject { bytes, ..base(1) }.bytes_ahead()) >> 20
+        };
+        assert_eq!([10, 64, 1024, 2048, 8192].map(paced), [10, 64, 64, 64, 256]);
+    }
 
     fn base(slot: u64) -> ScrubObject {
         ScrubObject {
