@@ -28,7 +28,7 @@ const KEYSPACE_PREFIX: &str = "/keyspaces/";
 pub const PLACED_ELSEWHERE: u16 = 421;
 
 /// The variable for `--token-file`. No node reads it.
-const TOKEN_VARIABLE: &str = "SYNOD_CLI_TOKEN_FILE";
+pub const TOKEN_VARIABLE: &str = "SYNOD_CLI_TOKEN_FILE";
 /// The variables of a node's `admin.token_file`. Commands fall back to them, so that they work in a node's environment.
 const NODE_TOKEN_VARIABLE: &str = "SYNOD_ADMIN_TOKEN_FILE";
 const OLD_TOKEN_VARIABLE: &str = "SYNOD_OPERATORS_TOKEN_FILE";

@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use base::clock::unix_time;
-use client::survey::admin::token_variable;
+use client::survey::admin::TOKEN_VARIABLE;
 use settings::token;
 use storage::machine::AdminRole;
 use thiserror::Error;
@@ -32,7 +32,8 @@ pub(super) enum DrainAccessError {
 
 /// Checks the drain's access against the state of `default`. Reads files, but calls no other node.
 pub(super) fn check(default: &AdminState) -> Result<(), DrainAccessError> {
-    let given = std::env::var_os(token_variable()).map(PathBuf::from);
+    // The other variables set `admin.token_file`, of which the node may have a copy.
+    let given = std::env::var_os(TOKEN_VARIABLE).map(PathBuf::from);
     // Under systemd the drain runs as root, and may read a file that the node may not.
     let is_protected =
         |file: &PathBuf| File::open(file).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
