@@ -44,7 +44,6 @@ mod tests {
         assert_eq!(accepted(&auth(false, 6)), [true; 3]);
     }
 
-    #[cfg(feature = "mutants")]
     #[test]
     fn the_mutant_accepts_stale_users() {
         crate::mutant::set(Some(ControlMutant::StaleUsersAccepted));

@@ -248,6 +248,8 @@ def main() -> int:
     for path in (certificates, *certificates.rglob("*")):
         path.chmod(0o700 if path.is_dir() else 0o600)
     faults = 0
+    if not shutil.which("dpkg-deb"):
+        print("LEFT OUT: the upgrade of a package, because dpkg-deb is not in the path")
     try:
         running = {}
         # Each case unpacks the binary. All at once, they exceed their timeout on a busy machine.

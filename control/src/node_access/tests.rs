@@ -108,7 +108,6 @@ fn a_removed_node_is_not_revoked_while_a_keyspace_needs_it() {
     }
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn each_mutant_allows_what_its_rule_forbids() {
     use crate::mutant::{ControlMutant, set};
@@ -163,7 +162,6 @@ fn a_node_is_revoked_only_if_it_has_no_leader_and_most_responding_peers_say_so()
     assert!(!is_revoked(1, 2, true));
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn the_mutants_keep_access_that_was_revoked() {
     use crate::mutant::{ControlMutant, set};

@@ -97,7 +97,6 @@ mod tests {
         }
     }
 
-    #[cfg(feature = "mutants")]
     #[test]
     fn the_mutant_serves_without_the_ca() {
         crate::mutant::set(Some(ControlMutant::RequiredCaIgnored));

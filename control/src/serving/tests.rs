@@ -90,7 +90,6 @@ fn a_node_that_is_down_does_not_prevent_a_move() {
     assert_eq!(check_move("orders", &down, &up), Ok(()));
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn each_mutant_opens_a_keyspace() {
     for (mutant, report) in [

@@ -34,6 +34,39 @@ fn product_crates_use_the_testing_crates_only_in_tests() {
 }
 
 #[test]
+fn no_library_with_unit_tests_has_them_disabled() {
+    for package in packages() {
+        let is_untested = |target: &&Value| target["kind"][0] == "lib" && target["test"] == false;
+        let libraries = list(&package["targets"]).iter().filter(is_untested);
+        let mut files = BTreeSet::new();
+        for root in libraries.filter_map(|target| path(&target["src_path"])) {
+            add_rust_files(&root.with_file_name(""), &mut files);
+        }
+        files.retain(|file| {
+            fs::read_to_string(file)
+                .expect("a source file")
+                .contains("#[cfg(test)]")
+        });
+        assert!(files.is_empty(), "`test = false` disables the tests in {files:#?}");
+    }
+}
+
+#[test]
+fn ci_runs_every_module_of_protocol_tests_that_checks_mutants() {
+    let dev = fs::read_to_string(repository().join("dev")).expect("the script");
+    let filters = dev.lines().find(|line| line.contains("local modules="));
+    let mut files = BTreeSet::new();
+    add_rust_files(&repository().join("paxos/tests/protocol"), &mut files);
+    files.retain(|file| fs::read_to_string(file).expect("a source file").contains("Mutant::"));
+    files.retain(|file| !file.ends_with("scenario.rs"));
+    assert!(!files.is_empty());
+    for module in files.iter().filter_map(|file| file.file_stem()?.to_str()) {
+        let is_selected = filters.is_some_and(|line| line.contains(&format!("{module}::")));
+        assert!(is_selected, "the step \"mutants\" of ./dev does not run {module}");
+    }
+}
+
+#[test]
 fn an_unused_file_is_detected() {
     let dir = tempfile::tempdir().expect("a directory");
     let dir = &canonical(dir.path());

@@ -1,8 +1,7 @@
 //! Local reads: with an older build, failing readers, restarts, snapshots and leadership transfers, and disabling them
 //! again.
 //!
-//! The current build with an older wire version simulates the older build. Set `UPGRADE_FROM` to use a real binary
-//! instead.
+//! The current build with an older wire version simulates the older build.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +17,7 @@ use transport::wire::{LOCAL_READS_SINCE, VERSIONS};
 use super::{add_keyspace_listeners, get_with_retry, put_with_retry, retry_until_ok, value};
 use crate::catch_up::{SETTINGS, await_trimmed, fill};
 use crate::support::admin::{move_leader, run_failing, run_ok, synod};
-use crate::support::{Cluster, Member, put, synod_binary};
+use crate::support::{Cluster, Member, put};
 
 /// The index of the node that only reads, and fails.
 const READER: usize = 2;
@@ -133,7 +132,6 @@ async fn upgrade(cluster: &mut Cluster, counters: &mut [CheckedCounter]) {
         }
         let member = &mut cluster.members[index];
         member.stop();
-        member.binary = synod_binary();
         member
             .arguments
             .retain(|argument| !argument.starts_with("--wire-versions"));
@@ -180,12 +178,8 @@ async fn every_node_serves_fresh_reads_and_no_write_needs_a_reader() {
     let relay = cluster.add_latency(&[], |_, _| Duration::from_millis(20));
     let ports: Vec<u16> = cluster.members.iter_mut().map(add_keyspace_listeners).collect();
     for member in &mut cluster.members {
-        match std::env::var_os("UPGRADE_FROM") {
-            Some(binary) => member.use_release(binary),
-            None => member
-                .arguments
-                .push(format!("--wire-versions={}-{}", VERSIONS.oldest, LOCAL_READS_SINCE - 1)),
-        }
+        let older = format!("--wire-versions={}-{}", VERSIONS.oldest, LOCAL_READS_SINCE - 1);
+        member.arguments.push(older);
         member.start(true);
     }
     cluster.leader().await;
