@@ -58,8 +58,8 @@ impl FullDisks {
                 known.is_quorum(phase, voting) && (phase == Phase::Two || !voting.is_disjoint(known.leaders()))
             })
         };
-        // The log can go on without an earlier configuration whose slots are all chosen, as after a recovery. Only its
-        // next leader retires that configuration.
+        // After a recovery, the log goes on without a quorum of the earlier configuration, which only its next leader
+        // retires. In any other case the log is stopped, so that using the reserves writes nothing.
         let responding = &self.voting | &self.full;
         self.configurations.split_last().is_none_or(|(newest, earlier)| {
             let mut usable = earlier.iter().filter(|known| is_quorum(known, &responding));

@@ -6,6 +6,7 @@ use quorum::{Configuration, Member, NodeId, Proposal, Role, SystemSpec};
 use serde::{Deserialize, Serialize};
 
 use super::record::{LogRecord, RecoveryRecord};
+use crate::assessment::new_region_risk;
 use crate::system_chooser::SystemChooser;
 
 /// What recoveries have changed in the configuration of one log, directly or because it follows `default`.
@@ -19,6 +20,9 @@ pub struct LogChanges {
     pub replaces_system: bool,
     /// The home region for which the earlier system was chosen, if it is known.
     pub home: Option<String>,
+    /// Whether a goal had derived the earlier system, which therefore never returns by itself.
+    #[serde(default)]
+    pub had_goal: bool,
 }
 
 impl LogChanges {
@@ -84,7 +88,8 @@ impl RecoveryRecord {
     }
 
     /// Returns the successor of `present` with these members and the earlier quorum system, unless an administrator has
-    /// changed the system, the goal or the `home`. The system's risks were accepted only for the earlier voters.
+    /// kept or changed the system, or changed the goal or the `home`. The system's risks were accepted only for the
+    /// earlier voters.
     pub(super) fn with_earlier_system(
         &self,
         before: &LogRecord,
@@ -94,8 +99,8 @@ impl RecoveryRecord {
         chooser: &SystemChooser,
     ) -> Option<Configuration> {
         let changes = self.changes(before);
-        let has_moved = changes.home.as_ref().is_some_and(|recorded| recorded != home);
-        if chooser.goal.is_some() || has_moved || !self.keeps_voters(before) || voters(members) != before.voters() {
+        let is_decided = self.progress.keeps_systems || chooser.goal.is_some() || changes.had_goal;
+        if is_decided || !self.keeps_voters(before) || voters(members) != before.voters() {
             return None;
         }
         let proposal = Proposal {
@@ -104,6 +109,12 @@ impl RecoveryRecord {
             ..present.proposal().clone()
         };
         let earlier = present.followed_by(proposal).ok()?;
+        // A new home does not accept a risk that the earlier system was free of.
+        let has_moved = changes.home.as_ref().is_some_and(|recorded| recorded != home);
+        let adds_risk = |kept: Configuration| new_region_risk(&earlier, &kept).is_some();
+        if has_moved && !chooser.with_members(present, members.to_vec()).is_ok_and(adds_risk) {
+            return None;
+        }
         let is_provisional = (changes.replaces_system && *present.spec() == SystemSpec::Majority)
             || (!before.is_sealed && changes.derive(&earlier, present, chooser));
         is_provisional.then_some(earlier)

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::RecoveryError;
 use super::installation::Installation;
-use super::record::{RecoveryPhase, RecoveryRecord, RecoveryRisk};
+use super::record::{KeyspaceVerdict, RecoveryPhase, RecoveryRecord, RecoveryRisk};
 use super::report::NodeReport;
 use super::space::SpaceCheck;
 use super::survey::{KeyspaceOutcome, Survey};
@@ -56,7 +56,7 @@ pub enum Request {
     /// [`Participant::unseal`](super::Participant::unseal).
     Unseal(u64),
     /// [`Participant::fence`](super::Participant::fence).
-    Fence(RecoveryRecord),
+    Fence(Box<RecoveryRecord>),
     /// Write to the journals of these logs for this attempt.
     Install(u64, BTreeMap<u64, Installation>),
     /// [`Participant::advance`](super::Participant::advance).
@@ -85,6 +85,16 @@ pub struct RecoveryOutcome {
     pub risks: Vec<RecoveryRisk>,
     /// Its record if it is needed, and otherwise that of an earlier recovery whose nodes have not rejoined.
     pub record: Option<RecoveryRecord>,
+}
+
+impl RecoveryOutcome {
+    /// Returns whether a keyspace without a surviving replica resumes when its nodes return, because no recovery has
+    /// fenced them.
+    #[must_use]
+    pub fn resumes(&self, keyspace: &KeyspaceOutcome) -> bool {
+        let recorded = self.record.as_ref().and_then(|record| record.logs.get(&keyspace.log));
+        keyspace.verdict == KeyspaceVerdict::NoReplica && recorded.is_none_or(|log| log.verdict != keyspace.verdict)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -231,7 +241,7 @@ impl Coordinator {
             lease + lease / 4
         };
         // R14: one survivor at a time, so that two attempts cannot each store their record on some of them.
-        let fence = |node: &NodeId| Step::Send([(*node, Request::Fence(record.clone()))].into());
+        let fence = |node: &NodeId| Step::Send([(*node, Request::Fence(record.clone().into()))].into());
         let mut steps = VecDeque::from_iter(self.order.survivors.iter().map(fence));
         steps.extend([
             Step::Wait(wait),

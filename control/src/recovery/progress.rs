@@ -15,6 +15,9 @@ pub struct RejoinProgress {
     /// An epoch of `default` that has the restored roles. With an older one, a keyspace would take a returned node for
     /// one that an administrator has demoted.
     pub cluster_epoch: u64,
+    /// Whether an administrator has decided to keep the present quorum systems. Their configurations cannot show that.
+    #[serde(default)]
+    pub keeps_systems: bool,
 }
 
 /// The progress in one log.
@@ -39,6 +42,7 @@ impl RejoinProgress {
         other.logs.iter().for_each(|(log, progress)| self.add(*log, progress));
         self.removed.extend(&other.removed);
         self.cluster_epoch = self.cluster_epoch.max(other.cluster_epoch);
+        self.keeps_systems |= other.keeps_systems;
     }
 
     pub(super) fn is_complete(&self, log: u64) -> bool {

@@ -28,6 +28,9 @@ pub struct RecoveryRecord {
     /// R14: the survivors of the earlier recoveries, by ID. Release 0.5 does not keep them.
     #[serde(default)]
     pub earlier_survivors: BTreeMap<u64, BTreeSet<NodeId>>,
+    /// The nodes that the earlier recoveries have lost, with their keyspaces. Release 0.5 does not keep them.
+    #[serde(default)]
+    pub earlier_fenced: BTreeMap<NodeId, BTreeSet<String>>,
     /// The members that do not take part.
     pub lost: Vec<LostNode>,
     /// The logs, by ID.
@@ -250,11 +253,30 @@ impl RecoveryRecord {
             .any(|lost| lost.node == node && lost.incarnation >= incarnation)
     }
 
+    /// Returns the nodes that any recovery may have fenced, each with the keyspaces that it then had.
+    #[must_use]
+    pub fn list_fenced_keyspaces(&self) -> BTreeMap<NodeId, BTreeSet<String>> {
+        // In a history that release 0.5 has recorded, any survivor may have been lost before.
+        let earlier = self.generation.split_last().map_or(&[][..], |(_, earlier)| earlier);
+        let has_survived = |node, id| self.earlier_survivors.get(id).is_some_and(|nodes| nodes.contains(node));
+        let survivors = self.survivors.iter();
+        let rejoined = survivors.filter(|node| !earlier.iter().all(|id| has_survived(*node, id)));
+        let mut fenced = self.earlier_fenced.clone();
+        for &node in self.lost.iter().map(|lost| &lost.node).chain(rejoined) {
+            let logs = self.logs.values();
+            let logs = logs.filter(|log| log.roles.is_empty() || log.role(node).is_some());
+            let names = logs.map(|log| log.keyspace.name.clone());
+            fenced.entry(node).or_default().extend(names);
+        }
+        fenced
+    }
+
     /// Returns the record for a node whose certificate is revoked: enough to fence itself and to export its writes.
     #[must_use]
     pub fn redacted(&self) -> RecoveryRecord {
         let mut record = self.clone();
         record.lost.iter_mut().for_each(|lost| lost.name.clear());
+        record.earlier_fenced.clear();
         for log in record.logs.values_mut() {
             (log.keyspace, log.system, log.roles, log.changes) = Default::default();
         }

@@ -4,10 +4,11 @@
 //! |---|---|---|
 //! | demoted a lost node | when it has caught up | it has another role now |
 //! | promoted a survivor | with the last lost node | an earlier voter is gone, or a keyspace needs that survivor |
-//! | replaced the quorum system | with the last lost node | the log has a goal, or another system, home or voter |
+//! | replaced the system | with the last lost node | it is kept, or the log has a goal, another system, home or voter |
 
 use std::collections::BTreeSet;
 
+use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Member, NodeId, Role};
 
 use super::changes::voters;
@@ -152,6 +153,32 @@ impl RecoveryRecord {
             }
         }
         lines
+    }
+
+    /// Names the risk if one region can commit alone in a log that has not got back its earlier quorum system, such as
+    /// one that was created after the recovery. Nobody has accepted that risk for the returned nodes.
+    #[must_use]
+    pub fn describe_region_risk(&self, view: &ClusterView, log: &LogView) -> Option<String> {
+        let present = log.newest().filter(|_| log.goal.is_none() && log.voting.is_some())?;
+        // A keyspace may have yet to promote the returned nodes.
+        let chooser = SystemChooser::of(log, &view.round_trips);
+        let followed = log.row.as_ref().zip(view.default.newest());
+        let followed = followed.and_then(|(row, cluster)| chooser.follow(row, present, cluster).ok());
+        let target = followed.as_ref().unwrap_or(present);
+        let earlier = self.logs.get(&self.id_of(log));
+        if earlier.is_some_and(|earlier| earlier.system == target.spec().to_string()) {
+            return None;
+        }
+        let region = target.hazards_of(FailureDomain::Region).into_iter().next()?.unit.name;
+        let (name, mut members) = (log.name(), target.members().iter());
+        members
+            .any(|member| member.role.votes() && member.region != region)
+            .then(|| {
+                format!(
+                    "WARNING: {region} can commit alone in {name}, so its loss can lose acknowledged writes. To find \
+                 another quorum system: synod quorum plan --keyspace {name}"
+                )
+            })
     }
 
     /// Returns whether a log has got a placement, goal, quorum system or home that works with the `promoted` members,

@@ -78,6 +78,9 @@ pub struct ReplicaSummary {
     pub state_bytes: u64,
     /// The home region in its state. Release 0.5 omits this field.
     pub home: Option<String>,
+    /// Whether its state has a survival goal. Release 0.5 omits this field.
+    #[serde(default)]
+    pub has_goal: bool,
     /// Whether it leads, reaches a phase-2 quorum, and has completed phase 1 for its newest configuration (R3).
     pub is_leading: bool,
     /// The longest time for which a leader may rely on a lease that it has granted.
@@ -119,6 +122,7 @@ impl ReplicaSummary {
             revision: 0,
             state_bytes: 0,
             home: None,
+            has_goal: false,
             is_leading: false,
             lease: Duration::ZERO,
             member,

@@ -268,6 +268,10 @@ impl<'r> Survey<'r> {
             earlier_survivors: BTreeMap::from_iter(self.latest.iter().flat_map(|latest| {
                 (latest.earlier_survivors.clone().into_iter()).chain([(latest.id(), latest.survivors.clone())])
             })),
+            earlier_fenced: self
+                .latest
+                .map(RecoveryRecord::list_fenced_keyspaces)
+                .unwrap_or_default(),
             progress: RejoinProgress::default(),
         }
     }
@@ -332,11 +336,11 @@ impl<'r> Survey<'r> {
             .reports
             .values()
             .filter_map(|report| report.replicas.get(&outcome.log));
+        let newest = replicas.max_by_key(|replica| replica.applied);
         let mut changes = LogChanges {
             replaces_system: after.is_some(),
-            home: replicas
-                .max_by_key(|replica| replica.applied)
-                .and_then(|newest| newest.home.clone()),
+            home: newest.and_then(|newest| newest.home.clone()),
+            had_goal: newest.is_some_and(|newest| newest.has_goal),
             ..LogChanges::default()
         };
         for member in after.iter().flat_map(Configuration::members) {

@@ -73,6 +73,7 @@ fn record(generation: &[u64], phase: RecoveryPhase, survivors: &[u64]) -> Recove
         lost: lost.collect(),
         logs: BTreeMap::new(),
         earlier_survivors: BTreeMap::new(),
+        earlier_fenced: BTreeMap::new(),
         progress: RejoinProgress::default(),
     }
 }

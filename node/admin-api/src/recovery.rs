@@ -36,6 +36,9 @@ pub struct RecoverResponse {
     pub changed: bool,
     /// The names of the lost nodes.
     pub lost: Vec<String>,
+    /// Those of them that no recovery has fenced or would fence, so that they need no rejoin.
+    #[serde(default)]
+    pub not_fenced: Vec<String>,
     /// The names of the survivors whose disks are full afterwards, or nearly so.
     #[serde(default)]
     pub full_disks: Vec<String>,
@@ -59,6 +62,9 @@ pub struct RecoveredKeyspace {
     /// Whether its last writes may get the revisions of lost ones, because a survivor runs release 0.5.
     #[serde(default)]
     pub may_reuse_revisions: bool,
+    /// Whether it has no surviving replica, but resumes when its nodes return.
+    #[serde(default)]
+    pub resumes: bool,
     /// Whether it is deleted, and can be undeleted.
     pub deleted: bool,
     /// The names of its surviving voters.
@@ -75,6 +81,9 @@ pub struct RecoveredKeyspace {
 pub struct RejoinRequest {
     /// The regions, names or numbers of the nodes.
     pub nodes: Vec<String>,
+    /// Whether the present quorum systems stay. Release 0.5 rejects this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_quorums: bool,
 }
 
 /// The progress of a rejoin.
@@ -89,6 +98,9 @@ pub struct RejoinResponse {
     /// At the end: a sentence for each role and quorum system that differs from the one before the recovery.
     #[serde(default)]
     pub kept: Vec<String>,
+    /// At the end: a sentence for each keyspace with a new quorum system in which one region can commit alone.
+    #[serde(default)]
+    pub risks: Vec<String>,
 }
 
 /// Asks nodes to delete the data that they have set aside when they were fenced.

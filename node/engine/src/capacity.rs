@@ -29,7 +29,13 @@ static RECENT_WRITES: Mutex<RecentWrites> = Mutex::new(RecentWrites::NONE);
 /// Returns whether a node with this full disk may start to vote on its reserve, or continue if it `is_in_use`.
 #[must_use]
 pub fn has_usable_reserve(disk: DiskStatus, is_in_use: bool) -> bool {
-    has_enough_space(disk.free_bytes, disk.reserve_bytes / 2, is_in_use)
+    has_enough_space(disk.free_bytes, voting_minimum(disk), is_in_use)
+}
+
+/// M11: returns the part of the reserve that stays free even if a quorum needs this node.
+#[must_use]
+pub fn voting_minimum(disk: DiskStatus) -> u64 {
+    disk.reserve_bytes / 2
 }
 
 /// The bytes admitted in the current period of [`ANNOUNCEMENT_DELAY`] and in the previous one.

@@ -18,6 +18,9 @@ pub struct RecoveryStatus {
     /// Those of them that are not readmitted yet.
     #[serde(skip)]
     excluded: Vec<String>,
+    /// Those of them that have yet to get their roles back.
+    #[serde(skip)]
+    unrestored: Vec<String>,
 }
 
 impl NodeStatus {
@@ -33,6 +36,12 @@ impl NodeStatus {
                 excluded: members
                     .iter()
                     .filter(|member| record.excludes(member.node, member.incarnation))
+                    .map(|member| member.name.clone())
+                    .collect(),
+                unrestored: record
+                    .awaited(members)
+                    .iter()
+                    .filter(|member| record.awaits_node(record.cluster_id, member.node))
                     .map(|member| member.name.clone())
                     .collect(),
                 lost: record
@@ -53,7 +62,9 @@ impl NodeStatus {
             .any(|keyspace| keyspace.reason == Some(Reason::NoQuorum));
         let lost = self.recovery.as_ref().map_or(&[][..], |recovery| &recovery.lost);
         let excluded = self.recovery.as_ref().map_or(&[][..], |recovery| &recovery.excluded);
-        let names = self.abbreviate(lost);
+        let unrestored = self.recovery.as_ref().map_or(&[][..], |recovery| &recovery.unrestored);
+        // The last steps of a rejoin may be left although all nodes have their roles.
+        let names = self.abbreviate(if unrestored.is_empty() { lost } else { unrestored });
         let unfenced = self.members.iter().find(|member| {
             lost.contains(&member.name)
                 && member

@@ -117,6 +117,37 @@ fn later_decisions_stay() {
 }
 
 #[test]
+fn the_weights_of_a_goal_that_has_ended_do_not_return() {
+    let mut log = Recovered::new(&configuration(SMALL_PHASE_2, &ALL), None);
+    let before = log.record.logs.get_mut(&DEFAULT).unwrap();
+    before.changes.as_mut().unwrap().had_goal = true;
+    assert!(log.rejoin(&[3, 4]) && log.present.is_same(&configuration("majority", &ALL)));
+}
+
+#[test]
+fn majorities_that_an_administrator_keeps_stay_also_after_a_second_recovery() {
+    let mut log = Recovered::new(&configuration(SMALL_PHASE_2, &ALL), None);
+    log.record.progress.merge(&RejoinProgress {
+        keeps_systems: true,
+        ..RejoinProgress::default()
+    });
+    for mut log in [log.again(), log] {
+        assert!(log.rejoin(&[3, 4]) && log.present.is_same(&configuration("majority", &ALL)));
+    }
+}
+
+#[test]
+fn a_node_that_only_an_earlier_recovery_has_lost_may_still_have_fenced_data() {
+    let first = Recovered::new(&configuration("majority", &ALL), None);
+    let second = Recovered::without(&[2, 3], &configuration("majority", &[1, 2, 3]), Some(&first.record));
+    assert!(!second.record.has_lost(NodeId(4)));
+    let holders = second.record.list_fenced_keyspaces();
+    assert_eq!(BTreeSet::from_iter(holders.keys().copied()), nodes(&[2, 3, 4]));
+    assert_eq!(holders[&NodeId(4)], first.record.list_fenced_keyspaces()[&NodeId(4)]);
+    assert!(!holders[&NodeId(4)].is_empty() && second.record.redacted().earlier_fenced.is_empty());
+}
+
+#[test]
 fn a_lost_node_that_an_administrator_has_demoted_stays_a_learner() {
     let mut log = Recovered::new(&configuration("majority", &[1, 2, 3]), None);
     log.present = with_roles(&log.present, &[3], Role::Learner);

@@ -11,7 +11,7 @@ use clap::Args;
 use client::survey::admin::AdminCredentials;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use control::assessment::Risk;
-use quorum::{ChangeObstacle, Configuration};
+use quorum::{ChangeObstacle, Configuration, SystemSpec};
 
 use settings::{document, parse_duration};
 use status::GoalStatus;
@@ -92,6 +92,13 @@ pub(super) fn run(apply: &ApplyArgs) -> ExitCode {
             })?;
             let names_system = document::parse(&name, &text).0.contains_key("system");
             let sets_system = apply.system.is_some() || (names_system && after.spec() != live.newest().spec());
+            let awaits_rejoin = !live.most_current().excluded_disks.is_empty();
+            if awaits_rejoin && names_system && *after.spec() == SystemSpec::Majority {
+                eprintln!(
+                    "warning: `synod recover --rejoin` replaces the majorities that the recovery has chosen. To keep \
+                     them, add --keep-quorums to that command"
+                );
+            }
             match &live.most_current().goal {
                 Some(goal) if sets_system => replace_goal(&live, goal, &after, apply),
                 _ => reconfigure(&live, &after, &apply.common, apply.dry_run),

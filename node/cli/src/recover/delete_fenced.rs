@@ -1,5 +1,7 @@
 //! `synod recover --delete-fenced`: sends the request, and lists the data.
 
+use std::collections::BTreeSet;
+
 use admin_api::recovery::DeleteFencedRequest;
 use anyhow::Result;
 use base::space::ByteSize;
@@ -18,9 +20,17 @@ pub(super) fn run(mut client: AdminClient, request: &DeleteFencedRequest) -> Res
     } else if !request.dry_run {
         "This data is deleted.".to_owned()
     } else if response.members.iter().any(|member| member.data.may_have_lost_writes) {
+        let lossy = response
+            .members
+            .iter()
+            .filter(|member| member.data.may_have_lost_writes);
+        let directories = BTreeSet::from_iter(lossy.flat_map(|member| &member.data.directories));
+        let exports = String::from_iter(directories.iter().map(|name| {
+            format!("\n  synod recover --inspect DATA_DIR/fenced/{name} --settings FILE --to lost-writes-{name}")
+        }));
         format!(
-            "Nothing was deleted. This data may have acknowledged writes that the cluster lacks. Export them with \
-             `synod recover --inspect`, and then:\n  {command} --accept-risk lost-writes"
+            "Nothing was deleted. This data may have acknowledged writes that the cluster lacks. Export each \
+             directory on the nodes that have it:{exports}\nThen:\n  {command} --accept-risk lost-writes"
         )
     } else {
         format!("Nothing was deleted. The recovery has lost no acknowledged write. To delete this data:\n  {command}")

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
 use backup::recover::{LostCluster, export_changes, export_fenced};
-use control::recovery::{KeyspaceVerdict, RecoveryRecord};
+use control::recovery::{KeyspaceVerdict, LostNode, RecoveryRecord};
 use serde_json::{Value, json};
 use settings::keyspace::{DEFAULT, KeyspaceRecord};
 use settings::{Settings, SettingsLayers, permissions};
@@ -98,9 +98,13 @@ fn find_disks(directories: &[PathBuf]) -> Result<(Vec<PathBuf>, RecoveryRecord)>
     let newest = found.iter().max_by_key(|(_, record)| record.generation.len());
     let (newest_dir, newest) = newest.cloned().context("no directory was given")?;
     for (dir, record) in &found {
-        // Repeated attempts have different IDs, but exclude the same disks.
+        // Repeated attempts have different IDs, but exclude the same disks. A revoked node's record has no names.
+        let is_excluded = |lost: &LostNode| {
+            let mut disks = newest.lost.iter().map(|disk| (disk.node, disk.incarnation));
+            disks.any(|disk| disk == (lost.node, lost.incarnation))
+        };
         ensure!(
-            newest.descends_from(Some(record)) && record.lost.iter().all(|lost| newest.lost.contains(lost)),
+            newest.descends_from(Some(record)) && record.lost.iter().all(is_excluded),
             "{} and {} were fenced by different recoveries: inspect them separately",
             dir.display(),
             newest_dir.display()
@@ -134,9 +138,14 @@ fn find_fenced(dir: &Path) -> Result<(PathBuf, RecoveryRecord)> {
         }
     }
     // A node that one recovery fences again appends a suffix to the name.
-    let newest = found
-        .into_iter()
-        .max_by_key(|(path, record)| (record.generation.len(), path.as_os_str().len()));
+    found.sort_by_key(|(path, record)| (record.generation.len(), path.as_os_str().len()));
+    let newest = found.pop();
+    for (earlier, _) in &found {
+        eprintln!(
+            "warning: the data of an earlier recovery is not exported. To export it, use --inspect {}",
+            earlier.display()
+        );
+    }
     newest.with_context(|| {
         format!(
             "{} has no fenced data. A lost node moves its data to fenced/ID when it reaches a survivor, and a copy of that \

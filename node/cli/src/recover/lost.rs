@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use admin_api::recovery::{RecoverRequest, RecoverResponse};
+use admin_api::recovery::{RecoverRequest, RecoverResponse, RecoveredKeyspace};
 use client::admin::{AdminClient, calls};
 use control::recovery::RecoveryRisk;
 use settings::keyspace::DEFAULT;
@@ -74,19 +74,35 @@ fn consequences(response: &RecoverResponse) -> Vec<String> {
     if response.keyspaces.iter().any(|keyspace| keyspace.may_reuse_revisions) {
         lines.push("WARNING: a survivor runs version 0.5, so the last writes may get the revisions of lost ones. Upgrade all survivors before the recovery, or restart the clients after it.");
     }
-    if taking(RecoveryRisk::NoQuorum).next().is_some() {
-        lines.push(if response.changed || response.id.is_some() {
-            "A keyspace without a replica must be deleted and restored, from a backup or from `synod recover --inspect`."
-        } else {
-            "A keyspace without a replica resumes when its nodes return. Otherwise delete it, and restore it from a backup."
-        });
+    let mut lines = Vec::from_iter(lines.into_iter().map(str::to_owned));
+    // Release 0.5 does not say which keyspaces resume.
+    let is_unrecovered = !response.changed && response.id.is_none();
+    let (resuming, stopped): (Vec<_>, Vec<_>) =
+        taking(RecoveryRisk::NoQuorum).partition(|keyspace| keyspace.resumes || is_unrecovered);
+    if !stopped.is_empty() {
+        lines.push(format!(
+            "A keyspace without a replica must be deleted and restored, from a backup or from `synod recover \
+             --inspect`: {}.",
+            join_names(&stopped)
+        ));
+    }
+    if !resuming.is_empty() {
+        lines.push(format!(
+            "A keyspace without a replica resumes when its nodes return: {}. Otherwise delete it, and restore it \
+             from a backup.",
+            join_names(&resuming)
+        ));
     }
     let full = response.full_disks.iter().map(|name| {
         format!(
             "WARNING: the disk of {name} is (nearly) full. Keyspaces that need it may accept only reads and deletions."
         )
     });
-    lines.into_iter().map(str::to_owned).chain(full).collect()
+    lines.into_iter().chain(full).collect()
+}
+
+fn join_names(keyspaces: &[&RecoveredKeyspace]) -> String {
+    Vec::from_iter(keyspaces.iter().map(|keyspace| keyspace.name.as_str())).join(", ")
 }
 
 fn next_steps(request: &RecoverRequest, response: &RecoverResponse) -> Vec<String> {
@@ -109,6 +125,23 @@ fn next_steps(request: &RecoverRequest, response: &RecoverResponse) -> Vec<Strin
                 format!("This dry run has changed nothing. To go on without {names}, on one side of a partition only:"),
                 format!("  synod recover --lost {selectors} --yes{risks}"),
             ]
+        }
+        (Some(id), false) if !response.not_fenced.is_empty() => {
+            let fenced = response.lost.iter().filter(|name| !response.not_fenced.contains(name));
+            let fenced = Vec::from_iter(fenced.map(String::as_str)).join(",");
+            let mut lines = vec![
+                format!("No keyspace needs another recovery after {id}, so nothing was changed."),
+                format!(
+                    "These nodes are not fenced: {}. Start them again, or use `synod member remove`.",
+                    response.not_fenced.join(", ")
+                ),
+            ];
+            if !fenced.is_empty() {
+                lines.push(format!(
+                    "When the others run again: synod recover --rejoin {fenced} --yes"
+                ));
+            }
+            lines
         }
         (Some(id), changed) => vec![
             if changed {

@@ -81,6 +81,9 @@ pub(super) struct Arguments {
     /// With --rejoin: how long to wait for the nodes to catch up
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "1h")]
     wait: Duration,
+    /// With --rejoin: keeps the present quorum systems, instead of restoring those from before the recovery
+    #[arg(long, conflicts_with_all = ["lost", "delete_fenced", "inspect", "from"])]
+    keep_quorums: bool,
     /// With --from: accepts that acknowledged writes may be lost
     #[arg(long = "unsafe")]
     accepted: bool,
@@ -138,7 +141,11 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
             exit_code("recover", delete_fenced::run(client(), &request))
         }
         None if arguments.lost.is_empty() => {
-            exit_code("recover", rejoin::run(client(), &arguments.rejoin, arguments.wait))
+            let request = admin_api::recovery::RejoinRequest {
+                nodes: arguments.rejoin.clone(),
+                keep_quorums: arguments.keep_quorums,
+            };
+            exit_code("recover", rejoin::run(client(), &request, arguments.wait))
         }
         None if !arguments.yes && !arguments.dry_run => invalid_usage(
             "recover",

@@ -12,8 +12,8 @@ use crate::output::print_result;
 const MIN_PAUSE: Duration = Duration::from_millis(300);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
-pub(super) fn run(mut client: AdminClient, nodes: &[String], wait: Duration) -> Result<()> {
-    let call = calls::rejoin(&RejoinRequest { nodes: nodes.to_vec() });
+pub(super) fn run(mut client: AdminClient, request: &RejoinRequest, wait: Duration) -> Result<()> {
+    let call = calls::rejoin(request);
     let (begun, mut shown) = (Instant::now(), Vec::new());
     let response = loop {
         let response = client.send(&call)?;
@@ -33,15 +33,16 @@ pub(super) fn run(mut client: AdminClient, nodes: &[String], wait: Duration) -> 
     };
     let mut rest = match response.still_lost.join(", ") {
         names if names.is_empty() => "The recovery is complete.".to_owned(),
-        names => format!("The earlier quorum systems return with the other lost nodes: {names}."),
+        names => format!("The recovery is complete once the other lost nodes have rejoined: {names}."),
     };
     rest.extend(response.kept.iter().map(|line| format!("\n{line}.")));
+    rest.extend(response.risks.iter().map(|line| format!("\n{line}")));
     if !response.deleted.is_empty() {
         rest += &format!(
             "\nThese deleted keyspaces remain only on the survivors: {}. If you undelete one, repeat this command.",
             response.deleted.join(", ")
         );
     }
-    print_result(format!("Rejoined: {}. {rest}", nodes.join(", ")), &response);
+    print_result(format!("Rejoined: {}. {rest}", request.nodes.join(", ")), &response);
     Ok(())
 }

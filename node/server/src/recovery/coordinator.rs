@@ -60,6 +60,7 @@ impl RecoveryService {
         let keyspaces = outcome.keyspaces.iter().map(|keyspace| {
             let mut described = self.describe(keyspace, &order.survivors);
             described.problem = problems.remove(&described.name);
+            described.resumes = outcome.resumes(keyspace);
             described
         });
         let lost = cluster
@@ -71,6 +72,11 @@ impl RecoveryService {
                 .filter(|_| !(order.is_dry_run && outcome.is_needed))
                 .map(|record| record.name()),
             changed: outcome.is_needed,
+            not_fenced: lost
+                .clone()
+                .filter(|member| !record.is_some_and(|record| record.excludes(member.node, member.incarnation)))
+                .map(|member| member.name.clone())
+                .collect(),
             lost: lost.map(|member| member.name.clone()).collect(),
             full_disks: full_disks
                 .iter()
@@ -189,6 +195,7 @@ impl RecoveryService {
             verdict: log.overall_verdict,
             from_earlier_recovery: log.overall_verdict != log.verdict,
             may_reuse_revisions: log.may_reuse_revisions,
+            resumes: false,
             deleted: self.deleted_row(log).is_some(),
             voters: surviving_voters(after, survivors)
                 .map(|member| member.name.clone())

@@ -39,6 +39,8 @@ pub(crate) enum ExecutionError {
     NotReadmitted(Box<ExecutionError>),
     #[error("a survivor has not passed on a node's new identity: {0}. Run the command at that survivor (--endpoints)")]
     NotForwarded(Box<ExecutionError>),
+    #[error("a node has not stored --keep-quorums: {0}. If it runs version 0.5, upgrade it")]
+    NotKept(Box<ExecutionError>),
     #[error("{0} must run this version to apply the recovered log: upgrade it")]
     NeedsUpgrade(String),
     #[error(

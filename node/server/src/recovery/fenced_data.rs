@@ -22,14 +22,20 @@ pub(super) fn list(data_dir: &Path) -> io::Result<FencedData> {
     for (name, dir) in find_directories(data_dir)? {
         let record: Option<RecoveryRecord> = load_json(&dir, RecoveryRecord::FILE_NAME).ok().flatten();
         let own: Option<RecoveryRecord> = load_json(&dir, RecoveryRecord::OWN_FILE_NAME).ok().flatten();
-        data.may_have_lost_writes |= record.is_none_or(|record| {
+        data.may_have_lost_writes |= record.as_ref().is_none_or(|record| {
             let is_later = |id| own.as_ref().is_none_or(|own| !own.generation.contains(id));
             record.lossy.iter().any(is_later) || record.logs.values().any(|log| log.verdict.risk().is_some())
         });
         for replica in entries(&dir.join(KEYSPACES_DIR))?.iter().filter(|path| path.is_dir()) {
             let number = replica.file_name().and_then(|name| name.to_str()?.parse().ok());
-            match number.and_then(|number| KeyspaceRecord::find(&dir, number)) {
-                Some(record) => _ = data.keyspaces.insert(record.name().to_owned()),
+            let keyspace = number.and_then(|number| KeyspaceRecord::find(&dir, number));
+            // A keyspace that the recovery has no verdict for may have been purged because this was its last replica.
+            let mut judged = record.iter().flat_map(|record| record.logs.values());
+            data.may_have_lost_writes |= keyspace.as_ref().is_none_or(|keyspace| {
+                !judged.any(|log| (log.keyspace.number, &*log.keyspace.name) == (keyspace.number(), keyspace.name()))
+            });
+            match keyspace {
+                Some(keyspace) => _ = data.keyspaces.insert(keyspace.name().to_owned()),
                 None => data.has_unknown_keyspaces = true,
             }
         }

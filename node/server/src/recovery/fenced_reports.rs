@@ -1,18 +1,16 @@
-//! Collects the members' fenced data for the verdict, and executes `synod recover --delete-fenced`.
+//! Collects the members' fenced data for the verdict.
 //!
 //! A running node gains no fenced data, so a member that has reported none is asked again only when it reconnects.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::recovery::{DeleteFencedRequest, DeleteFencedResponse};
-use control::recovery::RecoveryRisk;
-use control::verdict::{FencedData, FencedMember, FencedReport, FencedReports};
+use control::verdict::{FencedData, FencedReport, FencedReports};
 use quorum::NodeId;
 use tokio::time::{Instant, sleep};
 
-use super::{ExecutionError, RecoveryService, select_nodes};
+use super::{ExecutionError, RecoveryService};
 use crate::recovery_messages::{RecoveryCall, RecoveryReply};
 
 /// How often a node looks for members that it has not reached yet, and how often it asks those with data again.
@@ -50,25 +48,9 @@ impl RecoveryService {
         let Some(record) = state.borrow().record().filter(|record| record.id() != known).cloned() else {
             return known;
         };
-        let has_survived = |node, id| {
-            record
-                .earlier_survivors
-                .get(id)
-                .is_some_and(|nodes| nodes.contains(node))
-        };
-        let earlier = record.generation.split_last().map_or(&[][..], |(_, earlier)| earlier);
-        let rejoined = record
-            .survivors
-            .iter()
-            .filter(|node| !earlier.iter().all(|id| has_survived(*node, id)));
-        let nodes = record.lost.iter().map(|lost| &lost.node).chain(rejoined);
+        let holders = record.list_fenced_keyspaces();
         self.update_reports(|reports| {
-            for &node in nodes {
-                let logs = record
-                    .logs
-                    .values()
-                    .filter(|log| log.roles.is_empty() || log.role(node).is_some());
-                let mut names = BTreeSet::from_iter(logs.map(|log| log.keyspace.name.clone()));
+            for (node, mut names) in holders {
                 if let Some(FencedReport::Expected(keyspaces) | FencedReport::Received(FencedData { keyspaces, .. })) =
                     reports.remove(&node)
                 {
@@ -124,33 +106,5 @@ impl RecoveryService {
         if let Some(others) = &self.default.others {
             others.observer.fenced.send_modify(change);
         }
-    }
-
-    /// Deletes nothing unless all named nodes respond.
-    pub(crate) async fn delete_fenced(
-        self: Arc<Self>,
-        request: DeleteFencedRequest,
-    ) -> Result<DeleteFencedResponse, ExecutionError> {
-        let cluster = self.cluster()?;
-        let nodes = select_nodes(&cluster, &request.nodes)?;
-        let (mut members, mut deletions) = (Vec::new(), Vec::new());
-        for (node, data) in self.fetch_fenced_data(nodes.clone().into_iter()).await {
-            let data = data.map_err(|error| ExecutionError::NotDeleted(error.into()))?;
-            if let Some(member) = cluster.member(node).filter(|_| !data.directories.is_empty()) {
-                deletions.push((node, RecoveryCall::DeleteFenced(data.directories.clone())));
-                let name = member.name.clone();
-                members.push(FencedMember { name, data });
-            }
-        }
-        if !request.dry_run {
-            let lossy = members.iter().find(|member| member.data.may_have_lost_writes);
-            if let Some(member) = lossy.filter(|_| !request.accept.contains(&RecoveryRisk::LostWrites)) {
-                return Err(ExecutionError::HasLostWrites(member.name.clone()));
-            }
-            let replies = self.call_each(deletions).await;
-            self.fetch_fenced_data(nodes.into_iter()).await;
-            replies.into_values().try_for_each(|reply| reply.map(drop))?;
-        }
-        Ok(DeleteFencedResponse { members })
     }
 }

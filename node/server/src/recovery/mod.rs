@@ -9,13 +9,15 @@
 //! | `fenced` | a lost node that has returned | sets its data aside, and waits |
 //! | `rejoin`, `readmission` | the node that gets `synod recover --rejoin` | readmits nodes, and undoes the changes |
 //! | `space` | every survivor, and a node that rejoins | measures the disk space |
-//! | `fenced_data`, `fenced_reports` | every node | lists and deletes the data that was set aside |
+//! | `fenced_data`, `fenced_reports` | every node | lists and deletes the data that was set aside, and polls for it |
+//! | `fenced_deletion` | the node that gets `synod recover --delete-fenced` | has the named nodes delete that data |
 
 mod changes;
 mod coordinator;
 mod error;
 pub(crate) mod fenced;
 mod fenced_data;
+mod fenced_deletion;
 mod fenced_reports;
 pub(crate) mod monitor;
 mod probe;

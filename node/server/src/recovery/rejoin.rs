@@ -32,6 +32,13 @@ impl RecoveryService {
         self.logs.default.read_barrier(LEADER_TIMEOUT).await?;
         let cluster = self.cluster()?;
         let named = select_nodes(&cluster, &request.nodes)?;
+        if request.keep_quorums && named.iter().any(|node| record.has_lost(*node)) {
+            let decision = RejoinProgress {
+                keeps_systems: true,
+                ..RejoinProgress::default()
+            };
+            self.add_progress(record.id(), &decision).await?;
+        }
         let lost = cluster.members().iter().filter(|member| record.has_lost(member.node));
         // A node that was readmitted earlier and is down again must not delay the named ones.
         let connected = self.logs.default.status().connected_nodes();
@@ -63,6 +70,8 @@ impl RecoveryService {
             response.deleted = deleted_without(&view, &returned);
             if response.waiting.is_empty() && still_lost.is_empty() {
                 response.kept = view.logs().flat_map(|log| record.describe_kept(log)).collect();
+                let risks = view.logs().filter_map(|log| record.describe_region_risk(&view, log));
+                response.risks = risks.collect();
             }
         }
         if response.waiting.is_empty() && still_lost.is_empty() {
@@ -183,8 +192,13 @@ impl RecoveryService {
         let calls = Vec::from_iter(known.into_keys().map(|node| (node, call.clone())));
         for reply in self.call_each(calls).await.into_values() {
             match reply {
+                Ok(_) => {}
+                // Such a node would restore the earlier system of a log that it leads.
+                Err(error @ ExecutionError::Peer { .. }) if record.progress.keeps_systems => {
+                    return Err(ExecutionError::NotKept(error.into()));
+                }
                 // Release 0.5 rejects the call. A node that cannot store the progress gets it from the others later.
-                Ok(_) | Err(ExecutionError::Peer { .. }) => {}
+                Err(ExecutionError::Peer { .. }) => {}
                 Err(error) => return Err(error),
             }
         }

@@ -1,6 +1,7 @@
 //! Finds the replicas on this node's disk, and gives access to their journals, whether they run or not.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -34,6 +35,12 @@ type ReplicaResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 pub(super) struct LocalReplica {
     keyspace: KeyspaceLabel,
     settings: Arc<Settings>,
+}
+
+impl LocalReplica {
+    pub(super) fn dir(&self) -> &Path {
+        &self.settings.data_dir
+    }
 }
 
 /// A replica whose store is open.
@@ -165,6 +172,7 @@ impl OpenReplica<'_> {
         summary.keyspace = self.replica.keyspace.clone();
         summary.revision = progress.revision.0;
         summary.home = Some(self.reader.keyspaces().home.clone());
+        summary.has_goal = self.reader.goal().is_some();
         summary.state_bytes = self.reader.live_size();
         summary.is_leading = self.is_leading;
         // D12: local reads use a lease even if none is configured.

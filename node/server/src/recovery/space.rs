@@ -1,27 +1,38 @@
 //! Measures the disk space that a recovery needs, and explains a lack of space in a rejoin.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 
 use base::space::{ByteSize, free_and_total, resume_threshold};
 use control::recovery::{SlotSource, SpaceCheck, SupersededError, SurvivorSpace};
+use engine::capacity::voting_minimum;
 use quorum::NodeId;
 use tokio::task::block_in_place;
 
+use super::replicas::LocalReplica;
 use super::survivor::PAGE_BYTES;
 use super::{ExecutionError, RecoveryService, fenced_data};
 use crate::recovery_messages::{RecoveryCall, RecoveryReply};
 
 impl RecoveryService {
-    /// Returns this node's disk space, unless its file system does not report it.
-    pub(super) fn own_space(&self) -> Option<SurvivorSpace> {
-        let (free, total) = free_and_total(&self.settings.data_dir).ok()?;
+    /// Returns the least space in the directories of these replicas, which may be on different volumes. Returns `None`
+    /// if no file system reports it.
+    pub(super) fn own_space(&self, replicas: &BTreeMap<u64, LocalReplica>) -> io::Result<Option<SurvivorSpace>> {
+        let mut reported = Vec::new();
+        for replica in replicas.values() {
+            match free_and_total(replica.dir()) {
+                Ok((free, total)) => reported.extend((total > 0).then_some(free)),
+                Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
+                Err(error) => return Err(error),
+            }
+        }
         let disk = self.logs.default.status().disk;
-        (total > 0).then(|| SurvivorSpace {
+        Ok(reported.into_iter().min().map(|free| SurvivorSpace {
             free,
-            voting_minimum: resume_threshold(disk.reserve_bytes / 2),
+            voting_minimum: resume_threshold(voting_minimum(disk)),
             writing_minimum: resume_threshold(disk.reserve_bytes),
-        })
+        }))
     }
 
     /// Has the survivors measure the values that the attempt copies. Returns those whose disks will be full.

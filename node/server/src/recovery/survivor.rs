@@ -103,7 +103,7 @@ impl RecoveryService {
                 self.state
                     .lock()
                     .await
-                    .update(|participant| participant.fence(record))??;
+                    .update(|participant| participant.fence(*record))??;
                 warn!(id, lost, %coordinator, "recovery in progress, the lost nodes are fenced");
                 let event = Event::new("recovery.fence", &Actor::new(format!("node:{coordinator}"), None));
                 event.target(lost).detail("id", id).record(Outcome::Succeeded);
@@ -125,8 +125,9 @@ impl RecoveryService {
     }
 
     async fn report(&self, guard: &RecoveryGuard<'_>, responses: BTreeMap<NodeId, ProbeResponse>) -> CallResult {
-        let mut replicas = BTreeMap::new();
-        for (log, replica) in self.local_replicas()? {
+        let (local, mut replicas) = (self.local_replicas()?, BTreeMap::new());
+        let space = self.own_space(&local)?;
+        for (log, replica) in local {
             replicas.insert(log, self.with_replica(guard, &replica, |open| open.summarize()).await?);
         }
         let keyspaces = self
@@ -149,7 +150,7 @@ impl RecoveryService {
                 })
                 .collect(),
             replicas,
-            space: self.own_space(),
+            space,
             ..NodeReport::new(self.state.record(), responses)
         })))
     }

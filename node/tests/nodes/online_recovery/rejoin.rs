@@ -59,6 +59,92 @@ async fn a_standby_is_demoted_again_and_a_repeat_at_another_node_keeps_its_promo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn majorities_are_kept_on_request_and_status_names_only_the_nodes_that_are_left() {
+    let mut cluster = Cluster::prepare_in_regions(&["a", "b", "c"], "counts 3/2");
+    cluster.bootstrap().await;
+    put_with_retry(&cluster, cluster.members[0].clients, put("k", "v")).await;
+    lose(&mut cluster, &[1, 2], "b,c").await;
+    let applied = synod(&cluster, &words("quorum apply --system majority")).await;
+    let warning = String::from_utf8_lossy(&applied.stderr);
+    assert!(warning.contains("add --keep-quorums"), "{warning}");
+    start_fenced(&mut cluster, &[1]).await;
+    rejoin(&cluster, "b --keep-quorums", 0).await;
+    run_until(&cluster, &["status"], "synod recover --rejoin c --yes").await;
+    start_fenced(&mut cluster, &[2]).await;
+    let output = rejoin(&cluster, "c", 1).await;
+    assert!(output.contains("default keeps the quorum system majority"), "{output}");
+    await_complete(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rejoin_adds_no_risk_of_losing_writes_without_saying_so() {
+    let both_sites = "2 of (any@dc1, any@dc2)";
+    let mut cluster = Cluster::prepare_in_regions(&["dc1", "dc1", "dc1", "dc2", "dc2"], both_sites);
+    cluster.bootstrap().await;
+    let create = ["keyspace", "create", "moved", "--home", "dc2", "--system", both_sites];
+    run_ok(&cluster, &create).await;
+    let create = "keyspace create freed --home dc2 --survive zone --accept-risk one-region";
+    run(&cluster, create).await;
+    let has_goal = async || {
+        let status = cluster.members[0].get("/keyspaces/freed/v1/status").await?;
+        serde_json::from_str::<status::NodeStatus>(&status).ok()?.goal
+    };
+    cluster.until("a survivor has the goal", has_goal).await;
+    let before = quorum_systems(&cluster).await;
+    lose(&mut cluster, &[3, 4], "dc2").await;
+    run(&cluster, "keyspace move moved --home dc1").await;
+    run(&cluster, "keyspace goal freed --none").await;
+    run(&cluster, "keyspace create new --home dc1 --system majority").await;
+    start_fenced(&mut cluster, &[3, 4]).await;
+    let output = rejoin(&cluster, "dc2", 0).await;
+    assert!(output.contains("dc1 can commit alone in new"), "{output}");
+    assert!(!output.contains("alone in moved"), "{output}");
+    let after = quorum_systems(&cluster).await;
+    assert_eq!((&after[2], after[1].as_str()), (&before[2], Some("majority")));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn advice_after_several_recoveries_destroys_nothing() {
+    let mut cluster = Cluster::prepare_in_regions(&["dc1", "dc2", "dc3", "dc4", "dc5"], "majority");
+    cluster.bootstrap().await;
+    for (name, regions) in [
+        ("first", "dc1"),
+        ("pair", "dc2,dc1"),
+        ("other", "dc3,dc4"),
+        ("last", "dc5"),
+    ] {
+        let home = &regions[..3];
+        let risks = format!("{ANY_RISK} --accept-risk one-node-stops");
+        let create = format!("keyspace create {name} --regions {regions} --home {home} {risks}");
+        run(&cluster, &create).await;
+    }
+    cluster.members[0].kill();
+    recover(&cluster, "--lost dc1 --yes --accept-risk no-quorum").await;
+    cluster.members[4].kill();
+    let output = run(&cluster, "recover --lost dc1,dc5 --dry-run").await;
+    for advice in [
+        "--inspect`: first",
+        "nodes return: last",
+        "not fenced: n5",
+        "--rejoin n1 --yes",
+    ] {
+        assert!(output.contains(advice), "{output}");
+    }
+    cluster.members[4].start(false);
+    cluster.leader().await;
+    run(&cluster, "keyspace delete first --accept-risk lost-writes").await;
+    run(&cluster, "keyspace purge first").await;
+    cluster.members[3].kill();
+    recover(&cluster, "--lost dc1,dc4 --yes").await;
+    start_fenced(&mut cluster, &[0, 3]).await;
+    rejoin(&cluster, "dc1,dc4", 1).await;
+    // The second recovery has lost nothing, but n1 has the only copy of the first keyspace.
+    assert_refused(&cluster, "recover --delete-fenced dc1 --yes", "lost-writes").await;
+    let listed = run(&cluster, "recover --delete-fenced dc1").await;
+    assert!(listed.contains("--inspect DATA_DIR/fenced/"), "{listed}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn regions_rejoin_one_by_one_under_a_goal_through_any_member() {
     let mut cluster = Cluster::prepare_in_regions(&["a", "b", "b", "c"], "majority");
     cluster.bootstrap().await;

@@ -54,7 +54,7 @@ pub(crate) enum OutageEvent {
     /// A request, or the rest of an installation, reaches a survivor.
     Request(u64, NodeIndex, Request),
     /// A response reaches the coordinator.
-    Response(u64, NodeIndex, Option<NodeReport>),
+    Response(u64, NodeIndex, Box<Option<NodeReport>>),
     /// A call has failed or timed out.
     Failure(u64),
     /// The coordinator's wait has ended.
@@ -279,7 +279,7 @@ impl Cluster {
             OutageEvent::Repeat => self.repeat_command(),
             OutageEvent::ConcurrentCommand => self.start_command(),
             OutageEvent::Request(attempt, host, request) => self.on_recovery_request(attempt, host, request),
-            OutageEvent::Response(attempt, host, report) => self.on_recovery_response(attempt, host, report),
+            OutageEvent::Response(attempt, host, report) => self.on_recovery_response(attempt, host, *report),
             OutageEvent::Waited(attempt) => self.advance_attempt(attempt),
             OutageEvent::Handshake => self.connect_random_nodes(),
             OutageEvent::Failure(attempt) => {

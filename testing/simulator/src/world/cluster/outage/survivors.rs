@@ -97,7 +97,7 @@ impl Cluster {
                 participant.unseal(attempt);
                 (Ok(()), None, None)
             }
-            Request::Fence(record) => (participant.fence(record), None, Some(CoveragePoint::CrashedAfterFence)),
+            Request::Fence(record) => (participant.fence(*record), None, Some(CoveragePoint::CrashedAfterFence)),
             Request::Install(attempt, logs) => match participant.check_installing(attempt, LOG) {
                 Ok(()) => return self.install_page(attempt, host, logs[&LOG].clone()),
                 refusal => (refusal, None, None),
@@ -132,7 +132,7 @@ impl Cluster {
         let event = if has_crashed && self.outage.random.chance(300) {
             OutageEvent::Failure(id)
         } else {
-            OutageEvent::Response(id, host, report)
+            OutageEvent::Response(id, host, report.into())
         };
         // A late response lets the restarted node run before the next round.
         let lateness = if has_crashed {

@@ -1,0 +1,40 @@
+//! Executes `synod recover --delete-fenced`.
+
+use std::sync::Arc;
+
+use admin_api::recovery::{DeleteFencedRequest, DeleteFencedResponse};
+use control::recovery::RecoveryRisk;
+use control::verdict::FencedMember;
+
+use super::{ExecutionError, RecoveryService, select_nodes};
+use crate::recovery_messages::RecoveryCall;
+
+impl RecoveryService {
+    /// Deletes nothing unless all named nodes respond.
+    pub(crate) async fn delete_fenced(
+        self: Arc<Self>,
+        request: DeleteFencedRequest,
+    ) -> Result<DeleteFencedResponse, ExecutionError> {
+        let cluster = self.cluster()?;
+        let nodes = select_nodes(&cluster, &request.nodes)?;
+        let (mut members, mut deletions) = (Vec::new(), Vec::new());
+        for (node, data) in self.fetch_fenced_data(nodes.clone().into_iter()).await {
+            let data = data.map_err(|error| ExecutionError::NotDeleted(error.into()))?;
+            if let Some(member) = cluster.member(node).filter(|_| !data.directories.is_empty()) {
+                deletions.push((node, RecoveryCall::DeleteFenced(data.directories.clone())));
+                let name = member.name.clone();
+                members.push(FencedMember { name, data });
+            }
+        }
+        if !request.dry_run {
+            let lossy = members.iter().find(|member| member.data.may_have_lost_writes);
+            if let Some(member) = lossy.filter(|_| !request.accept.contains(&RecoveryRisk::LostWrites)) {
+                return Err(ExecutionError::HasLostWrites(member.name.clone()));
+            }
+            let replies = self.call_each(deletions).await;
+            self.fetch_fenced_data(nodes.into_iter()).await;
+            replies.into_values().try_for_each(|reply| reply.map(drop))?;
+        }
+        Ok(DeleteFencedResponse { members })
+    }
+}
