@@ -22,6 +22,18 @@ pub(super) fn deserialize<'de, T: Encoded, D: Deserializer<'de>>(deserializer: D
     T::from_raw(T::Raw::deserialize(deserializer)?).ok_or_else(|| D::Error::custom("invalid encoding of log data"))
 }
 
+impl<T: Encoded> Encoded for Option<T> {
+    type Raw = Option<T::Raw>;
+
+    fn to_raw(&self) -> Self::Raw {
+        self.as_ref().map(T::to_raw)
+    }
+
+    fn from_raw(raw: Self::Raw) -> Option<Self> {
+        raw.map_or(Some(None), |raw| T::from_raw(raw).map(Some))
+    }
+}
+
 impl Encoded for Slot {
     type Raw = u64;
 

@@ -15,6 +15,9 @@ pub struct Installation {
     /// The slot to which a replica that no journal can bring up to date trims its own. It then votes, and fetches a
     /// snapshot (C3).
     pub trim: Option<u64>,
+    /// C4: the configurations at that slot. Without them, a later attempt could not apply the changes in the pages.
+    #[serde(default, with = "encoded")]
+    pub(super) trimmed_configurations: Option<Configurations>,
     /// The values to copy, in pages of any size, as [`Installation::page_records`].
     pub sources: Vec<SlotSource>,
     /// R20: the copied slot whose commands must be the first to get new revisions.
@@ -58,7 +61,9 @@ impl Installation {
         if let Some(Value::Commands(batch)) = index.and_then(|index| values.get_mut(index as usize)) {
             *batch = RecoveryCommand::skip_revisions_before(attempt, RecoveryCommand::REVISION_JUMP.into(), batch);
         }
-        chosen_records(from, values)
+        let mut records = chosen_records(from, values);
+        records.extend(self.trimmed_configurations.clone().map(Record::Configurations));
+        records
     }
 
     /// Returns the last atomic write, with the new entries.

@@ -190,6 +190,7 @@ impl<'r> LogReplicas<'r> {
             let prefix = self.prefix_sources(replica);
             let installation = Installation {
                 trim: prefix.is_none().then_some(self.chosen.0),
+                trimmed_configurations: prefix.is_none().then(|| self.configurations.clone()),
                 sources: [&prefix.unwrap_or_default()[..], &kept.votes].concat(),
                 skip_revisions_at: kept.first_uncertain.filter(|_| skips).map(|slot| slot.0),
                 entries: entries.clone(),

@@ -101,3 +101,16 @@ fn a_page_is_the_same_before_and_after_its_source_has_installed_it() {
         installed[1..]
     );
 }
+
+#[test]
+fn a_trimmed_journal_gets_the_configurations_with_its_first_page() {
+    let first_page = |trimmed| {
+        let mut survivors = Survivors::new("majority");
+        let ahead = survivors.replica(2, DEFAULT);
+        (ahead.applied, ahead.trimmed, ahead.chosen) = (Slot(30), Slot(trimmed), Slot(30));
+        let known = Record::Configurations(ahead.configurations.clone());
+        let records = installation(survivors).page_records(ATTEMPT, Slot(31), vec![Value::Noop]);
+        records.contains(&known)
+    };
+    assert_eq!([0, 20].map(first_page), [false, true]);
+}
