@@ -74,6 +74,9 @@ impl RecoveryRecord {
                 member.role = earlier;
             }
         }
+        // A keyspace demotes a standby only after `default` has, which waits for the last lost node of the cluster.
+        let awaits_cluster = |(node, earlier): (&NodeId, &Role)| !is_allowed(*node, *earlier);
+        is_complete &= !(changes.promoted.iter().any(awaits_cluster) && self.awaits_rejoin(self.cluster_id));
         if is_complete && self.keeps_voters(before) && before.voters().is_subset(&voters(&members)) {
             let mut demoted = members.clone();
             for member in demoted.iter_mut().filter(|member| member.role == Role::Voter) {

@@ -183,6 +183,27 @@ fn a_promoted_standby_that_is_lost_too_votes_until_the_others_are_back() {
 }
 
 #[test]
+fn a_keyspace_is_not_complete_before_the_cluster_has_demoted_its_standby() {
+    let Recovered {
+        mut record, present, ..
+    } = Recovered::new(&standby(), None);
+    record.logs.insert(1, record.logs[&DEFAULT].clone());
+    let is_complete = |cluster: &Configuration| {
+        let view = RejoinView {
+            log: 1,
+            present: &present,
+            cluster,
+            home: "",
+            keyspaces: &[],
+            chooser: &SystemChooser::default(),
+            returned: &nodes(&[3, 4]),
+        };
+        record.plan_rejoin(&view).unwrap().progress.is_complete
+    };
+    assert!(!is_complete(&configuration("majority", &ALL)) && is_complete(&standby()));
+}
+
+#[test]
 fn a_standby_that_has_become_the_home_keeps_its_votes() {
     let mut log = Recovered::new(&standby(), None);
     log.home = "standby";
