@@ -8,7 +8,8 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use base::text;
 use clap::Args;
-use client::survey::admin::AdminCredentials;
+use client::survey::admin::{AdminCredentials, split_keyspace};
+use client::survey::cluster_status::Endpoints;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use control::assessment::Risk;
 use quorum::{ChangeObstacle, Configuration, SystemSpec};
@@ -92,8 +93,7 @@ pub(super) fn run(apply: &ApplyArgs) -> ExitCode {
             })?;
             let names_system = document::parse(&name, &text).0.contains_key("system");
             let sets_system = apply.system.is_some() || (names_system && after.spec() != live.newest().spec());
-            let awaits_rejoin = !live.most_current().excluded_disks.is_empty();
-            if awaits_rejoin && names_system && *after.spec() == SystemSpec::Majority {
+            if names_system && *after.spec() == SystemSpec::Majority && awaits_rejoin(&apply.common.admin) {
                 eprintln!(
                     "warning: `synod recover --rejoin` replaces the majorities that the recovery has chosen. To keep \
                      them, add --keep-quorums to that command"
@@ -105,6 +105,19 @@ pub(super) fn run(apply: &ApplyArgs) -> ExitCode {
             }
         });
     exit_code("quorum apply", done)
+}
+
+/// Returns whether the lost nodes of a recovery have yet to rejoin. Only the status of `default` shows that.
+fn awaits_rejoin(nodes: &Endpoints) -> bool {
+    let endpoints = nodes
+        .endpoints
+        .iter()
+        .map(|endpoint| split_keyspace(endpoint).0.to_owned());
+    let default = Endpoints {
+        endpoints: endpoints.collect(),
+        ..nodes.clone()
+    };
+    ClusterStatus::fetch(&default).is_ok_and(|default| default.most_current().recovery.is_some())
 }
 
 /// Reconfigures a cluster that has a survival goal to an explicit quorum system, which ends the goal.
