@@ -239,7 +239,7 @@ async fn an_interrupted_recovery_is_repeated_and_empty_disks_rejoin() {
     assert!(
         run(&cluster, "recover --rejoin n3 --yes --wait 60s")
             .await
-            .contains("other lost nodes: n4")
+            .contains("other lost nodes have rejoined: n4")
     );
     run(&cluster, "member replace n4 --out n4.join.toml").await;
     cluster.members[3].join("n4.join.toml");
