@@ -11,7 +11,7 @@ use clap::Args;
 use client::survey::admin::{RequestError, keyspace_of};
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use client::survey::keyspaces::{self, KeyspaceSummary};
-use client::survey::verdict::{VerdictError, fetch as fetch_verdict, fetch_from};
+use client::survey::verdict::{VerdictError, fetch, fetch_from};
 use control::verdict::Verdict;
 use quorum::goal::find_improvement;
 use quorum::latency::RoundTrips;
@@ -114,6 +114,17 @@ fn parse_statuses(asked: &[(&str, Result<String, RequestError>)]) -> Vec<(String
     responses
         .filter_map(|(endpoint, response)| Some(((*endpoint).to_owned(), parse_status(response)?)))
         .collect()
+}
+
+/// Prefers the verdict of a node with an unfinished recovery. The others may not know of it, and take that node for
+/// down.
+fn fetch_verdict(live: &ClusterStatus, timeout: Duration) -> Result<Verdict, VerdictError> {
+    let is_unfinished = |status: &NodeStatus| status.recovery.as_ref().is_some_and(|recovery| !recovery.finished);
+    let recovering = live.nodes.iter().find(|(_, status)| is_unfinished(status));
+    // With a leader, the cluster works without that attempt.
+    let recovering = recovering.filter(|_| live.leader().is_none());
+    let verdict = recovering.and_then(|(endpoint, _)| fetch_from(endpoint, timeout).ok());
+    verdict.map_or_else(|| fetch(live, timeout), Ok)
 }
 
 /// Returns the cluster summary, one line per keyspace, and the verdict. Also adds rows for the members that were not
