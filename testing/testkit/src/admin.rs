@@ -63,12 +63,13 @@ pub async fn issue_certificate(cluster: &Cluster, node: u64) {
     run_ok(cluster, &words(&line)).await;
 }
 
-/// Transfers the leadership to node `to`, and asserts that this succeeds.
+/// Makes node `to` the leader. Each step of a transfer has one election timeout, which a busy machine can exceed, so a
+/// failed transfer is repeated. The tests of transfers themselves do not use this.
 pub async fn move_leader(cluster: &Cluster, to: u64) {
     let members = cluster.members.iter();
     let endpoints: Vec<String> = members.map(|member| format!("127.0.0.1:{}", member.clients)).collect();
     let line = format!("move-leader --to {to} --endpoints {}", endpoints.join(","));
-    run_ok(cluster, &words(&line)).await;
+    run_until(cluster, &words(&line), &format!("to node {to}\n")).await;
 }
 
 /// Repeats a command until its output contains `words`, and returns that output.

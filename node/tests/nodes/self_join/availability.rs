@@ -15,11 +15,14 @@ use crate::support::{Cluster, Member, etcdctl, free_port, grpc, put};
 
 /// Starts a node without its data directory, and waits until it reports this reason why it is not admitted.
 async fn assert_empty_disk_rejected(cluster: &mut Cluster, index: usize, reason: &str) {
-    let member = &mut cluster.members[index];
-    std::fs::rename(member.data(), member.data().with_extension("unmounted")).expect("it has run");
-    member.start(false);
+    start_without_volume(&mut cluster.members[index]);
     cluster.await_message(index, reason).await;
     assert!(!cluster.members[index].data().exists(), "it has got an identity");
+}
+
+fn start_without_volume(member: &mut Member) {
+    std::fs::rename(member.data(), member.data().with_extension("unmounted")).expect("it has run");
+    member.start(false);
 }
 
 fn mount_volume_again(member: &mut Member) {
@@ -137,12 +140,31 @@ async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
         .expect("an answer");
     assert!(answer.contains("n3 does not vote: it is catching up"), "{answer}");
 
-    // The leader still answers reads, which n3 confirms.
-    cluster.members[1].stop();
-    assert_empty_disk_rejected(&mut cluster, 1, "default has no quorum of phase 2 without n2, n3").await;
-    run_until(&cluster, &["status"], "WRITES DO NOT WORK").await;
-    mount_volume_again(&mut cluster.members[1]);
-    put_with_retry(&cluster, cluster.members[0].clients, put("k", "v")).await;
+    // The leader still answers reads, which n3 confirms. It cannot if n2 has just led, or if a background write is in
+    // flight when n2 stops (D2). The disk is then rejected for lack of a leader, and the step is repeated.
+    let reason = "default has no quorum of phase 2 without n2, n3";
+    for attempt in 1.. {
+        move_leader(&cluster, 1).await;
+        cluster.members[1].stop();
+        let logged_before = cluster.members[1].read_log().len();
+        start_without_volume(&mut cluster.members[1]);
+        let is_rejected = async || {
+            let log = cluster.members[1].read_log();
+            let mut lines = log[logged_before..].lines();
+            lines
+                .find(|line| line.contains("synod member replace 2"))
+                .map(str::to_owned)
+        };
+        let rejection = cluster.until("n1 rejects the empty disk", is_rejected).await;
+        assert!(!cluster.members[1].data().exists(), "it has got an identity");
+        run_until(&cluster, &["status"], "WRITES DO NOT WORK").await;
+        mount_volume_again(&mut cluster.members[1]);
+        put_with_retry(&cluster, cluster.members[0].clients, put("k", "v")).await;
+        if rejection.contains(reason) {
+            break;
+        }
+        assert!(attempt < 4, "{rejection}\n{}", cluster.logs());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
