@@ -19,6 +19,9 @@ domain: ""
 
 # The CIDR ranges of the nodes of all regions, for the NetworkPolicy.
 peerRanges: []
+# Whether all ports listen on IPv6 too, and the Services use both families where available. Pods whose first address is IPv6 need
+# this. With host-network, first extend the machines' firewall to IPv6.
+ipv6: false
 # The node numbers of the pods that were added after the bootstrap, in pod order. To empty the list: --set-json 'addedNodes=[]'
 addedNodes: null
 # Only for adopting pods of 0.1.0, which request no maintenance permit: whether this region had the component `turn`,

@@ -91,6 +91,25 @@ def components_match() -> Iterator[str]:
             yield f"with TLS, zones and a keyspace's port, chart and components differ in {name}"
 
 
+def ipv6_component_matches() -> Iterator[str]:
+    with TemporaryDirectory() as directory:
+        deploy = os.path.relpath(CHART.parent, directory)
+        kustomization = {"resources": [f"{deploy}/topologies/one-cluster/local"]}
+        kustomization["components"] = [f"{deploy}/components/ipv6"]
+        Path(directory, "kustomization.yaml").write_text(json.dumps(kustomization))
+        objects = list(yaml.safe_load_all(subprocess.check_output(["kubectl", "kustomize", directory], text=True)))
+
+    def listeners(items: list[Object]) -> object:
+        policies = sorted(item["spec"].get("ipFamilyPolicy", "") for item in items if item["kind"] == "Service")
+        pod = next(item for item in items if item["kind"] == "StatefulSet")["spec"]["template"]["spec"]
+        variables = pod["containers"][0]["env"]
+        return policies, sorted(variable["value"] for variable in variables if "_LISTEN_" in variable["name"])
+
+    for source, items in (("component", objects), ("chart", template({"ipv6": True}))):
+        if listeners(items) != (["PreferDualStack"] * 2, ["[::]:2379", "[::]:7400", "[::]:7480"]):
+            yield f"with IPv6, the {source} has {listeners(items)}"
+
+
 def regions_derive_one_token() -> Iterator[str]:
     def token(region: str, key: str, *others: Object) -> object:
         ca = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "synod-ca"}, "data": {"tls.key": key}}
@@ -186,6 +205,7 @@ def two_datacentres_keep_every_write(synod: str) -> Iterator[str]:
 
 def faults(synod: str) -> Iterator[str]:
     yield from components_match()
+    yield from ipv6_component_matches()
     yield from regions_derive_one_token()
     yield from keyspace_ports_stay_limited()
     yield from runbook_links_follow_the_value()

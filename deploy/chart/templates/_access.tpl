@@ -142,7 +142,7 @@ Arguments: root context, configuration, the existing Secret.
   {{- range $name, $keyspace := $root.Values.keyspaces }}
     {{- with ($keyspace).port }}
       {{- if $patched }}{{ fail "keyspaces: a patch sets listen.keyspaces too; remove one of them" }}{{ end }}
-      {{- $text = list $text (printf "%s=0.0.0.0:%d" $name (int .)) | compact | join "," }}
+      {{- $text = list $text (printf "%s=%s:%d" $name (ternary "0.0.0.0" "[::]" (not $config.ipv6)) (int .)) | compact | join "," }}
       {{- $_ := set $config.settings $key $text }}
     {{- end }}
   {{- end }}

@@ -184,8 +184,16 @@ system = "weighted {{ sub (len .members) 1 }}/4 of (1=2, 2=2{{ range slice .memb
     {{- end }}
     {{- if hasKey $settings $new }}{{ $_ := set $settings $old (get $settings $new) }}{{ $_ := unset $settings $new }}{{ end }}
   {{- end }}
+  {{- $ports := dict "listen.peers" "7400" "listen.clients" "2379" "listen.http" "7480" }}
+  {{- if $root.Values.ipv6 }}
+    {{- $_ := set $config "ipv6" true }}
+    {{- range $key, $port := $ports }}{{ $_ := set $config.settings $key (print "[::]:" $port) }}{{ end }}
+  {{- end }}
   {{- range $key, $value := $settings }}
-    {{- if regexMatch "^(cluster|node|data_dir|join|system|alpha|(member|certificates)\\..*|listen\\.(peers|clients|http))$" $key }}
+    {{- $port := get $ports $key }}
+    {{- if and $port (not (has $value (list (print "0.0.0.0:" $port) (print "[::]:" $port)))) }}
+      {{- fail (printf "settings: the port of %s is set by the topology, so it must be 0.0.0.0:%s or [::]:%s; see the value ipv6" $key $port $port) }}
+    {{- else if regexMatch "^(cluster|node|data_dir|join|system|alpha|(member|certificates)\\..*)$" $key }}
       {{- fail (printf "settings: %s is set by the topology" $key) }}
     {{- else if has $key (list "advertise.zone" "advertise.kubernetes_node") }}
       {{- fail (printf "settings: %s is set by the value zones" $key) }}

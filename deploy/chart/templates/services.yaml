@@ -16,6 +16,9 @@ metadata:
   {{- end }}
 spec:
   clusterIP: None
+  {{- if .ipv6 }}
+  ipFamilyPolicy: PreferDualStack
+  {{- end }}
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: synod
@@ -32,6 +35,9 @@ metadata:
   labels:
     {{- include "synod.labels" . | nindent 4 }}
 spec:
+  {{- if .ipv6 }}
+  ipFamilyPolicy: PreferDualStack
+  {{- end }}
   {{- with .trafficDistribution }}
   trafficDistribution: {{ . }}
   {{- end }}

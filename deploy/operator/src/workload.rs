@@ -296,10 +296,11 @@ mod tests {
     fn each_pod_is_reached_with_its_own_scheme() {
         let optional = json!({ "configMapKeyRef": { "name": "any", "key": "any", "optional": true } });
         let encrypted = "https://synod-1.synod-peers.db.svc:7480";
-        for (variable, scheme, expected) in [
-            ("SYNOD_CLIENT_TLS_CERT_FILE", "HTTP", "http://192.0.2.1:7480"),
-            ("SYNOD_HTTP_TLS_CERT_FILE", "HTTP", encrypted),
-            ("REGION", "HTTPS", encrypted),
+        for (variable, scheme, address, expected) in [
+            ("SYNOD_CLIENT_TLS_CERT_FILE", "HTTP", "192.0.2.1", "http://192.0.2.1:7480"),
+            ("REGION", "HTTP", "2001:db8::1", "http://[2001:db8::1]:7480"),
+            ("SYNOD_HTTP_TLS_CERT_FILE", "HTTP", "192.0.2.1", encrypted),
+            ("REGION", "HTTPS", "2001:db8::1", encrypted),
         ] {
             let container = json!({
                 "name": "synod",
@@ -310,7 +311,7 @@ mod tests {
             let pod = json!({
                 "metadata": { "name": "synod-1", "namespace": "db" },
                 "spec": { "containers": [container] },
-                "status": { "podIP": "192.0.2.1" },
+                "status": { "podIP": address },
             });
             let node = node(&serde_json::from_value(pod).expect("a pod"), &Arc::default());
             let node = node.expect("a node");

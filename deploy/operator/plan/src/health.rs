@@ -104,7 +104,8 @@ fn describe_lost_quorum(log: &KeyspaceState, lacking: &str) -> String {
     let absent = members.filter(|member| !log.present.contains(&member.node));
     let names: BTreeSet<&str> = absent.map(|member| member.name.as_str()).collect();
     format!(
-        "this region reaches no {lacking}. If the missing nodes cannot return: synod recover --lost {} --dry-run",
+        "this region reaches no {lacking}. `synod status` says why. If the missing nodes do not run, and cannot \
+         return: synod recover --lost {} --dry-run",
         Vec::from_iter(names).join(",")
     )
 }
