@@ -9,7 +9,9 @@
 //! | every member, periodically | [`MemberHistory::update`] | |
 //! | the admitted node, once | [`PromotionPlan::after_admission`] | stores a due promotion on its disk |
 //! | that node, until it is a voter | [`promote`] | reconfigures `default` |
+//! | a node with a join document instead | [`judge_document`] | creates its data directory |
 
+mod document;
 mod history;
 mod promotion;
 #[cfg(test)]
@@ -17,6 +19,7 @@ mod tests;
 
 use quorum::{Configuration, ConfigurationErrors, Member, NodeId, Role};
 
+pub use document::{DocumentVerdict, StartReport, judge_document};
 pub use history::MemberHistory;
 pub use promotion::{PromotionError, PromotionPlan, UnsafePromotionError, promote, target_role};
 

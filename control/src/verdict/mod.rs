@@ -177,6 +177,23 @@ impl Verdict {
         self.keyspaces.iter().find(|keyspace| keyspace.name == name)
     }
 
+    /// Corrects the causes that name one of the `running` nodes as down. A node cannot tell a peer that is cut off from
+    /// one that has failed, but a command that reaches both admin ports can.
+    pub fn correct_causes(&mut self, running: &BTreeSet<NodeId>) {
+        const CUT_OFF: &str = "too few nodes reach each other";
+        let mut is_corrected = false;
+        for keyspace in &mut self.keyspaces {
+            let mut down = keyspace.absent.iter().flatten().filter(|it| it.abstention.is_none());
+            if keyspace.reason == Some(Reason::NoQuorum) && down.any(|member| running.contains(&member.node)) {
+                (keyspace.cause, is_corrected) = (Some(CUT_OFF.to_owned()), true);
+            }
+        }
+        if is_corrected {
+            let count = self.keyspaces.iter().filter(|it| it.state == self.state).count();
+            self.summary = cause::summary(self.state, count, self.keyspaces.len(), CUT_OFF);
+        }
+    }
+
     /// Returns the verdict as if the cluster had only the keyspace with this name.
     #[must_use]
     pub fn only(&self, name: &str) -> Option<Verdict> {

@@ -106,7 +106,9 @@ pub fn from_failure(failure: RequestError, status: &NodeStatus) -> Status {
         RequestError::Refused(RejectionReason::NoSpace) => {
             Status::resource_exhausted("etcdserver: mvcc: database space exceeded")
         }
-        RequestError::ChangeInProgress | RequestError::ChangeLockLost => unavailable("etcdserver: unhealthy cluster"),
+        RequestError::ChangeInProgress | RequestError::PeerUnchecked(_) | RequestError::ChangeLockLost => {
+            unavailable("etcdserver: unhealthy cluster")
+        }
         RequestError::StateIncomplete => state_unavailable(),
         RequestError::Stopping => unavailable("etcdserver: server stopped"),
     }

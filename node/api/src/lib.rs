@@ -139,7 +139,7 @@ struct ApiState {
     leader_contact: tokio::sync::watch::Sender<LeaderContact>,
     /// Notified while there has been no leader for too long. Closes the streams that require a leader.
     leaderless: Notify,
-    /// Notified when the keyspace's migration is rolled back to etcd, and while this node is revoked. Closes all streams.
+    /// Notified while this replica is out of service, and its state becomes stale. Closes all streams.
     out_of_service: Notify,
     outdated_users: OutdatedUsers,
     /// Becomes true when this node is removed from the cluster. Closes all streams, because the state becomes stale.

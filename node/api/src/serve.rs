@@ -9,6 +9,7 @@ use settings::keyspace::DEFAULT;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
 
 use crate::Api;
@@ -24,6 +25,8 @@ use crate::listen::{self, AcceptedConnection, HttpVersion, Port, RequestRejectio
 /// TCP keep-alive: the idle time before the first probe, and the interval between probes.
 const TCP_KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 const TCP_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+/// A client is sent away only after this time, which limits the handshakes of one that comes back to this node.
+const MIN_CONNECTION_AGE: Duration = Duration::from_secs(1);
 
 /// Serves clients on `port` until `stop` becomes true. Then stops accepting, and returns when all connections have
 /// closed.
@@ -73,6 +76,7 @@ impl PortOwner {
             fallback: own,
             client,
             gates,
+            should_move: Arc::default(),
         })
     }
 }
@@ -106,11 +110,18 @@ async fn serve_connections(port: Port, owner: PortOwner, stop: watch::Receiver<b
             // When a keyspace restarts, its clients must reconnect.
             let closed = listen::stopped(reception.fallback.stop.clone());
             let expiring = guest.socket.certificate_expiring();
+            // GOAWAY makes a client reconnect, which moves it even behind one load-balanced address.
+            let (should_move, earliest) = (reception.should_move.clone(), Instant::now() + MIN_CONNECTION_AGE);
+            let moved = async move {
+                should_move.notified().await;
+                sleep_until(earliest).await;
+            };
             let stop = async move {
                 tokio::select! {
                     () = listen::stopped(stopping) => {}
                     () = closed => {}
                     () = expiring => {}
+                    () = moved => {}
                 }
             };
             match guest.version {

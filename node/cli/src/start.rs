@@ -47,6 +47,10 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "UNTIL", env = "SYNOD_BOOTSTRAP", value_parser = BootstrapMode::parse)]
     #[arg(num_args = 0..=1, default_missing_value = "true")]
     bootstrap: Option<BootstrapMode>,
+    /// Uses the join document even if too few members respond to confirm that it is unused. If the node has started
+    /// with it before, acknowledged writes can be lost
+    #[arg(long, env = "SYNOD_TRUST_JOIN_DOCUMENT")]
+    trust_join_document: bool,
     /// Stops when standard input closes, for example because the parent process has exited
     #[arg(long, hide = true)]
     exit_with_stdin: bool,
@@ -128,6 +132,7 @@ pub(super) fn run(arguments: &Arguments, release_memory: fn()) -> ExitCode {
     };
     let start = server::StartOptions {
         bootstrap,
+        trust_join_document: arguments.trust_join_document,
         exit_with_stdin: arguments.exit_with_stdin,
         wire_versions: arguments.wire_versions,
         release_memory: Some(release_memory),

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use clap::Args;
 use client::survey::admin::{RequestError, keyspace_of};
+use client::survey::connections::describe_errors;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use client::survey::keyspaces::{self, KeyspaceSummary};
 use client::survey::verdict::{VerdictError, fetch, fetch_from};
@@ -66,7 +67,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         match ClusterStatus::from_statuses(parse_statuses(&asked), Vec::new()) {
             Ok(mut live) if arguments.check => {
                 live.discover_members(timeout);
-                fetch_verdict(&live, timeout)
+                fetch(&live, timeout)
             }
             _ => Err(VerdictError::NoMember),
         }
@@ -84,7 +85,10 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         for (endpoint, response) in &asked {
             match response {
                 Err(error) if error.is_placed_elsewhere() && answered => {}
-                Err(error) => eprintln!("synod status: {error}"),
+                Err(error) => match error.unavailable_reason() {
+                    Some(reason) => eprintln!("synod status: {endpoint}: {reason}"),
+                    None => eprintln!("synod status: {error}"),
+                },
                 Ok(_) if parse_status(response).is_none() => {
                     eprintln!("synod status: {endpoint}: the response is not the status of a Synod node")
                 }
@@ -116,17 +120,6 @@ fn parse_statuses(asked: &[(&str, Result<String, RequestError>)]) -> Vec<(String
         .collect()
 }
 
-/// Prefers the verdict of a node with an unfinished recovery. The others may not know of it, and take that node for
-/// down.
-fn fetch_verdict(live: &ClusterStatus, timeout: Duration) -> Result<Verdict, VerdictError> {
-    let is_unfinished = |status: &NodeStatus| status.recovery.as_ref().is_some_and(|recovery| !recovery.finished);
-    let recovering = live.nodes.iter().find(|(_, status)| is_unfinished(status));
-    // With a leader, the cluster works without that attempt.
-    let recovering = recovering.filter(|_| live.leader().is_none());
-    let verdict = recovering.and_then(|(endpoint, _)| fetch_from(endpoint, timeout).ok());
-    verdict.map_or_else(|| fetch(live, timeout), Ok)
-}
-
 /// Returns the cluster summary, one line per keyspace, and the verdict. Also adds rows for the members that were not
 /// among the given endpoints.
 fn overview(
@@ -136,7 +129,12 @@ fn overview(
 ) -> (String, Vec<KeyspaceSummary>, Result<Verdict, VerdictError>) {
     let nodes = parse_statuses(asked);
     if nodes.is_empty() {
-        let nothing = "no node responds, so the state of the cluster is unknown";
+        let mut errors = asked.iter().filter_map(|(_, response)| response.as_ref().err());
+        let nothing = if errors.any(|error| error.unavailable_reason().is_some()) {
+            "no node that responds is serving, so the state of the cluster is unknown"
+        } else {
+            "no node responds, so the state of the cluster is unknown"
+        };
         return (nothing.to_owned(), Vec::new(), Err(VerdictError::NoMember));
     }
     let named = nodes.len();
@@ -145,7 +143,7 @@ fn overview(
             live.discover_members(timeout);
             let found = live.nodes[named..].iter();
             rows.extend(found.map(|(endpoint, status)| NodeRow::from_status(endpoint, status)));
-            let verdict = fetch_verdict(&live, timeout);
+            let verdict = fetch(&live, timeout);
             let shown = verdict
                 .as_ref()
                 .ok()
@@ -180,7 +178,7 @@ fn overview(
             }));
             let keyspaces = keyspaces::summarize_all(&live, verdict.as_ref().ok(), timeout);
             (
-                verdict::summary(&now, verdict.as_ref(), &keyspaces)
+                verdict::summary(&now, verdict.as_ref(), &keyspaces, &describe_errors(&live))
                     + &verdict::describe_cut_off(live.newest().members(), &now.down, verdict.as_ref().ok())
                     + &placement::summary(&keyspaces)
                     + &goals(&live, &keyspaces)
@@ -354,6 +352,9 @@ impl NodeRow {
             Ok(Err(_)) => NodeRow::without_status(endpoint, "not a synod node"),
             Err(error) if error.is_placed_elsewhere() => {
                 NodeRow::without_status(endpoint, "outside the keyspace's regions")
+            }
+            Err(error) if error.unavailable_reason().is_some() => {
+                NodeRow::without_status(endpoint, "not serving: see below")
             }
             Err(_) => NodeRow::without_status(endpoint, "unreachable"),
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use admin_api::keyspaces::KeyspaceRequest;
 use base::audit::{Actor, Event, Outcome};
+use control::join::StartReport;
 use quorum::NodeId;
 use status::NodeStatus;
 use storage::machine::AdminRole;
@@ -105,6 +106,9 @@ impl CallServer {
             CallRequest::IsSuperseded(incarnation) => {
                 CallResponse::IsSuperseded(is_superseded(&logs.default.status(), node, incarnation))
             }
+            CallRequest::HasStarted(incarnation) => {
+                CallResponse::HasStarted(report_start(&logs.default.status(), node, incarnation))
+            }
             CallRequest::Keyspaces(names) => CallResponse::Keyspaces(self.keyspaces.served_statuses(&names)),
             CallRequest::Reports(ids) => CallResponse::Reports(logs.directory.reports(&ids, &logs.default.status())),
             CallRequest::ChangeKeyspace(request) => self.keyspaces.serve_forwarded(request, peer, node).await,
@@ -188,6 +192,15 @@ fn has_run(status: &NodeStatus, node: NodeId) -> CallResponse {
 fn is_superseded(status: &NodeStatus, node: NodeId, incarnation: u64) -> bool {
     let member = status.member(node.0);
     member.is_some_and(|member| member.incarnation > incarnation && member.started == Some(true))
+}
+
+fn report_start(status: &NodeStatus, node: NodeId, incarnation: u64) -> StartReport {
+    match status.member(node.0).map(|member| member.incarnation) {
+        _ if is_superseded(status, node, incarnation.saturating_sub(1)) => StartReport::Started,
+        _ if status.members.is_empty() || status.is_joining() => StartReport::Uninformed,
+        Some(known) if known >= incarnation && status.is_current() && status.healthy => StartReport::NotStarted,
+        _ => StartReport::NoRecord,
+    }
 }
 
 #[cfg(test)]

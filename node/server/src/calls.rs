@@ -12,19 +12,20 @@ use std::time::Duration;
 
 use control::change_lock::Announcement;
 use control::comparison::StateReport;
+use control::join::StartReport;
 use control::node_access::{CallKind, TokenReport};
 use control::replicas::PurgeQuery;
 use control::serving::ServingReport;
 use control::verdict::{ReplicaReport, TlsReport, ZoneReport};
 use quorum::{Incarnation, Member, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
-use settings::{PeerCertificateFiles, Settings};
+use settings::Settings;
 use status::KeyspaceStatus;
 use storage::machine::AdminRole;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use transport::frames::FrameScope;
-use transport::{Credentials, PeerAddress, PeerCallError, Transport, TransportError, call_within};
+use transport::{CallPath, PeerAddress, PeerCallError, Transport};
 
 use crate::announcements::LockReport;
 use crate::recovery_messages::{RecoveryCall, RecoveryReply};
@@ -45,8 +46,10 @@ pub(crate) enum CallRequest {
     /// Asks which members can vote in these keyspaces. Sent by a node that does not serve the keyspaces.
     Voters(Vec<String>),
     /// Asks whether an incarnation of the caller that is newer than the given one has started. Sent by a running node,
-    /// and by one that is about to use a join document.
+    /// and in place of [`CallRequest::HasStarted`] to releases before 0.6.
     IsSuperseded(u64),
+    /// Asks whether this incarnation of the caller, or a newer one, has started. Sent before a join document is used.
+    HasStarted(u64),
     /// Asks for the statuses of these keyspaces. Sent by a node outside their placements.
     Keyspaces(Vec<String>),
     /// Asks for the health of the logs with these IDs. Sent by a node without a current replica of them.
@@ -123,7 +126,7 @@ impl CallRequest {
     /// Returns the kind of the call, which determines who may make it (U7).
     pub(crate) fn kind(&self) -> CallKind {
         match self {
-            Self::HasRun | Self::Admit(_) | Self::IsSuperseded(_) => CallKind::OwnMembership,
+            Self::HasRun | Self::Admit(_) | Self::IsSuperseded(_) | Self::HasStarted(_) => CallKind::OwnMembership,
             Self::Voters(_)
             | Self::Keyspaces(_)
             | Self::Reports(_)
@@ -192,6 +195,8 @@ pub(crate) enum CallResponse {
     Voters(BTreeMap<String, KeyspaceVoters>),
     /// Whether the responder knows that a later incarnation of the caller has started.
     IsSuperseded(bool),
+    /// What the responder knows of the start of an incarnation.
+    HasStarted(StartReport),
     /// The statuses of those requested keyspaces that the responder serves.
     Keyspaces(Vec<KeyspaceStatus>),
     /// The health of those requested logs of which the responder has a current replica.
@@ -258,8 +263,6 @@ pub(crate) struct KeyspaceVoters {
 /// The reason why a call got no response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {
-    #[error("the certificates of this node cannot be used: {0}")]
-    Credentials(#[from] TransportError),
     #[error(transparent)]
     Connection(Box<PeerCallError>),
     #[error("the call timed out")]
@@ -268,13 +271,19 @@ pub(crate) enum CallError {
     Invalid(#[from] serde_json::Error),
 }
 
+impl CallError {
+    /// Returns whether the callee runs, but serves neither calls nor administrators yet.
+    pub(crate) fn is_starting(&self) -> bool {
+        matches!(self, CallError::Connection(cause) if cause.is_starting())
+    }
+}
+
 /// The client for calls to other nodes.
 #[derive(Clone)]
 pub(crate) struct CallClient {
     me: NodeId,
     /// `None` while the node has no identity.
     pub(crate) incarnation: Option<Incarnation>,
-    certificates: PeerCertificateFiles,
     transport: Transport,
     /// Addresses to dial instead of those in the configuration.
     dial: BTreeMap<NodeId, String>,
@@ -285,7 +294,6 @@ impl CallClient {
         CallClient {
             me: settings.node,
             incarnation: settings.member().map(|member| member.incarnation),
-            certificates: settings.certificates.clone(),
             transport,
             dial: settings.dial.clone(),
         }
@@ -321,28 +329,44 @@ impl CallClient {
         others.map(address).collect()
     }
 
-    /// Loads the certificates. They are read for each call, because they may have been renewed.
-    fn credentials(&self) -> Result<Credentials, TransportError> {
-        let files = &self.certificates;
-        Credentials::load(&files.ca, &files.certificate, &files.key)
+    /// Waits until the names of `peers` have been looked up once, so that a short timeout is not used up by DNS.
+    pub(crate) async fn wait_for_first_lookups(&self, peers: &[PeerAddress]) {
+        let lookups = peers.iter().map(|peer| {
+            let (transport, address) = (self.transport.clone(), peer.address.clone());
+            async move { transport.wait_for_first_lookup(&address).await }
+        });
+        JoinSet::from_iter(lookups).join_all().await;
+    }
+
+    /// Returns whether a peer responds at the given address, rather than at another one that this node knows.
+    pub(crate) async fn test_address(&self, peer: &PeerAddress) -> bool {
+        let request = CallRequest::Voters(Vec::new());
+        self.call_on(CallPath::GivenAddress, peer, &request).await.is_ok()
     }
 
     pub(crate) async fn call(&self, peer: &PeerAddress, question: &CallRequest) -> Result<CallResponse, CallError> {
-        let scope = match question {
-            CallRequest::ArchiveRelay(request) => request.scope(),
-            CallRequest::Recovery(RecoveryCall::Values { log, .. }) => FrameScope::Log(*log),
-            _ => FrameScope::Cluster,
+        let path = match question {
+            CallRequest::ArchiveRelay(request) => CallPath::Any(request.scope()),
+            CallRequest::Recovery(RecoveryCall::Values { log, .. }) => CallPath::Any(FrameScope::Log(*log)),
+            // A record names its cluster.
+            CallRequest::Recovery(RecoveryCall::Record) => CallPath::AnyGeneration,
+            _ => CallPath::Any(FrameScope::Cluster),
         };
+        self.call_on(path, peer, question).await
+    }
+
+    async fn call_on(
+        &self,
+        path: CallPath,
+        peer: &PeerAddress,
+        question: &CallRequest,
+    ) -> Result<CallResponse, CallError> {
         let question = match (self.generation(), question) {
             (0, _) | (_, CallRequest::Recovery(_)) => question,
             (generation, _) => &CallRequest::InGeneration(generation, Box::new(question.clone())),
         };
-        let (credentials, question) = (self.credentials()?, serde_json::to_vec(question)?);
-        let answer = timeout(
-            RESPONSE_TIMEOUT,
-            call_within(scope, &self.transport, &credentials, peer, &question),
-        )
-        .await;
+        let question = serde_json::to_vec(question)?;
+        let answer = timeout(RESPONSE_TIMEOUT, self.transport.call(peer, path, &question)).await;
         let answer = answer.map_err(|_elapsed| CallError::Timeout)?;
         Ok(serde_json::from_slice(
             &answer.map_err(|error| CallError::Connection(error.into()))?,

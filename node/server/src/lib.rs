@@ -39,6 +39,7 @@ mod serving_check;
 mod stop;
 mod superseded;
 mod tls_reports;
+mod waiting;
 mod zone_reports;
 
 use std::sync::Arc;
@@ -59,6 +60,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct StartOptions {
     /// Whether the node may create its data directory as an initial member.
     pub bootstrap: bool,
+    /// Whether the node uses its join document although too few members confirm that it is unused.
+    pub trust_join_document: bool,
     /// Whether the node stops when its standard input is closed.
     pub exit_with_stdin: bool,
     /// For tests: wire versions to use instead of this build's.
@@ -76,7 +79,7 @@ pub struct StartOptions {
 pub fn run(mut settings: Settings, start: StartOptions) -> Result<(), FatalError> {
     let stop_signal = stop::listen(start.exit_with_stdin).map_err(during("cannot listen for signals"))?;
     let was_fenced = recovery::fenced::wait_if_fenced(&mut settings)?;
-    let bootstrap = !was_fenced && self_join::joiner::join_if_empty(&mut settings, start.bootstrap)?;
+    let bootstrap = !was_fenced && self_join::joiner::join_if_empty(&mut settings, &start)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(worker_threads())
         .enable_all()

@@ -4,6 +4,8 @@
 //! the two processes would keep taking that connection from each other. The old process does not exit, because its
 //! supervisor would keep restarting it.
 //!
+//! Without a response the process goes on, which is safe: members ignore the votes of a replaced incarnation (A8).
+//!
 //! A node that was only removed, or whose successor has not started, stays connected: a keyspace may still need its vote.
 
 use std::time::Duration;

@@ -6,6 +6,7 @@
 mod abstention;
 mod backup;
 pub mod capacity;
+mod connection_error;
 mod drain;
 mod goal;
 mod initial_sync;
@@ -16,6 +17,7 @@ mod reads;
 mod recovery;
 mod rejection;
 mod report;
+mod service;
 mod summary;
 mod system_chooser;
 
@@ -29,6 +31,7 @@ use serde::{Deserialize, Serialize};
 
 pub use abstention::{members_where, short_of_votes};
 pub use backup::BackupStatus;
+pub use connection_error::ConnectionErrorStatus;
 pub use control::abstention::Abstention;
 pub use drain::DrainResult;
 pub use goal::{GoalChangeStatus, GoalStatus};
@@ -37,8 +40,9 @@ pub use keyspace::{KeyspaceStatus, PlacementStatus};
 pub use memory::MemoryStatus;
 pub use migration::MigrationStatus;
 pub use reads::{NoReadLeaseReason, ReadsStatus};
-pub use recovery::RecoveryStatus;
+pub use recovery::{RecoveryStatus, put_repair_first, suggests_recovery};
 pub use rejection::RejectionStatus;
+pub use service::OutOfService;
 pub use summary::{LatencyQuantiles, RequestSummary};
 pub use system_chooser::{MemberFitError, SystemChooser};
 
@@ -253,6 +257,9 @@ pub struct NodeStatus {
     /// has proposals in flight.
     #[serde(skip)]
     pub waiting_since: Option<Instant>,
+    /// The time since which a write to the journal has been overdue (E5).
+    #[serde(skip)]
+    pub disk_stalled_since: Option<Instant>,
     /// Present until this node has caught up for the first time since it started.
     #[serde(skip)]
     pub initial_sync: Option<InitialSync>,
@@ -314,6 +321,9 @@ pub struct MemberStatus {
     /// Why the last attempt to connect to the member was rejected, if it was.
     #[serde(default)]
     pub rejection: Option<RejectionStatus>,
+    /// Why the last attempt to connect to the member's peer address has failed, if it has.
+    #[serde(default)]
+    pub connection_error: Option<ConnectionErrorStatus>,
     /// Whether this node knows that this incarnation of the member has ever been started. Older versions do not report
     /// it.
     #[serde(default)]
@@ -565,20 +575,6 @@ impl NodeStatus {
         self.alarms.iter().any(|raised| raised == alarm)
     }
 
-    /// Returns the reason why this keyspace rejects clients, if it does.
-    #[must_use]
-    pub fn closed_reason(&self) -> Option<String> {
-        if self.is_quarantined() {
-            return Some(
-                "this replica has diverged from a majority, and serves no clients until it is repaired".to_owned(),
-            );
-        }
-        self.restoring.then(|| match &self.take_over {
-            Some(take_over) => format!("this keyspace is not open: {take_over}"),
-            None => "this keyspace is being restored from a backup".to_owned(),
-        })
-    }
-
     /// Returns the problems that keep the cluster or this node from serving writes, in etcd's style; empty if there are
     /// none.
     #[must_use]
@@ -591,7 +587,7 @@ impl NodeStatus {
             (Some(_), false) => vec!["etcdserver: no quorum".to_owned()],
             (Some(_), true) => Vec::new(),
         };
-        errors.extend(self.closed_reason());
+        errors.extend(self.health_errors(false));
         if !self.disk.enough {
             // This is etcd's format for an alarm, including the trailing space.
             errors.push(format!("memberID:{} alarm:NOSPACE ", self.node));

@@ -4,7 +4,30 @@ use control::recovery::{RecoveryPhase, RecoveryRecord};
 use control::verdict::{Reason, Verdict};
 use serde::{Deserialize, Serialize};
 
-use super::NodeStatus;
+use super::{ConnectionErrorStatus, NodeStatus};
+
+/// The start of the advice in an outage. Commands recognise it, also from other releases, so it must not change.
+const OUTAGE_ADVICE: &str = "If the nodes that are down will not return soon, see what a recovery would lose";
+
+/// Returns whether a verdict's advice mentions the start of a recovery.
+#[must_use]
+pub fn suggests_recovery(advice: &str) -> bool {
+    advice.contains(OUTAGE_ADVICE)
+}
+
+/// Corrects `advice` to begin a recovery, if some of the nodes that count as `down` are `running`.
+#[must_use]
+pub fn put_repair_first(advice: &str, down: &[String], running: &[&str]) -> String {
+    let Some(start) = advice.find(OUTAGE_ADVICE).filter(|_| !running.is_empty()) else {
+        return advice.to_owned();
+    };
+    let next = if running.len() < down.len() {
+        &advice[start..]
+    } else {
+        "A disaster recovery is only for nodes that do not run"
+    };
+    format!("First repair the connections to {}. {next}", running.join(", "))
+}
 
 /// A recovery whose lost nodes have neither rejoined nor been removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,10 +79,9 @@ impl NodeStatus {
     /// Returns the sentence that names the next command, during a recovery or an outage that may need one.
     #[must_use]
     pub fn recovery_advice(&self, verdict: &Verdict) -> Option<String> {
-        let lacks_quorum = verdict
-            .keyspaces
-            .iter()
-            .any(|keyspace| keyspace.reason == Some(Reason::NoQuorum));
+        // A new cluster whose nodes are still starting has nothing to recover.
+        let mut keyspaces = verdict.keyspaces.iter().filter(|_| self.chosen > 0);
+        let lacks_quorum = keyspaces.any(|keyspace| keyspace.reason == Some(Reason::NoQuorum));
         let lost = self.recovery.as_ref().map_or(&[][..], |recovery| &recovery.lost);
         let excluded = self.recovery.as_ref().map_or(&[][..], |recovery| &recovery.excluded);
         let unrestored = self.recovery.as_ref().map_or(&[][..], |recovery| &recovery.unrestored);
@@ -83,10 +105,14 @@ impl NodeStatus {
                 member.name
             ))
         } else if lacks_quorum && verdict.down.iter().any(|name| !excluded.contains(name)) {
+            let running = self.members.iter().filter(|member| {
+                let error = member.connection_error.as_ref();
+                verdict.down.contains(&member.name) && error.is_some_and(ConnectionErrorStatus::shows_running_process)
+            });
+            let running = Vec::from_iter(running.map(|member| member.name.as_str()));
             let down = self.abbreviate(&verdict.down);
-            Some(format!(
-                "If the nodes that are down will not return soon, see what a recovery would lose: synod recover --lost {down} --dry-run"
-            ))
+            let advice = format!("{OUTAGE_ADVICE}: synod recover --lost {down} --dry-run");
+            Some(put_repair_first(&advice, &verdict.down, &running))
         } else {
             (!lost.is_empty()).then(|| format!("The cluster was recovered without {names}. Once those nodes run again: synod recover --rejoin {names} --yes"))
         }

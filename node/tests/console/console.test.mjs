@@ -80,7 +80,8 @@ test("failed links are named and drawn until they work again", async () => {
   // The demo cannot cut its links, so they are added to a real response.
   const view = await until("the node has a verdict", async () => {
     const response = await (await fetch(new URL("/v1/cluster", demo.page(0)))).json();
-    return response.verdict?.tolerance?.nodes === 2 && response.members.every(({ up, abstains }) => up && !abstains) && response;
+    const isSettled = response.members.every(({ up, abstains }) => up && !abstains) && !response.connection_errors.length;
+    return response.verdict?.tolerance?.nodes === 2 && isSettled && response;
   });
   await page.route("**/v1/cluster", (route) => route.fulfill({ json: { ...view, verdict: { ...view.verdict, failed_links: links } } }));
   await says(page, "2 links between nodes are down.");
@@ -97,7 +98,8 @@ test("an expiring certificate is named until it is renewed", async () => {
   let expiring = [{ level: "warning", nodes: ["eu-west-1-1"], summary: "the peer certificate expires in 9 days" }];
   const view = await until("the node has a verdict", async () => {
     const response = await (await fetch(new URL("/v1/cluster", demo.page(0)))).json();
-    return response.verdict?.tolerance?.nodes === 2 && response.members.every(({ up, abstains }) => up && !abstains) && response;
+    const isSettled = response.members.every(({ up, abstains }) => up && !abstains) && !response.connection_errors.length;
+    return response.verdict?.tolerance?.nodes === 2 && isSettled && response;
   });
   await page.route("**/v1/cluster", (route) => route.fulfill({ json: { ...view, verdict: { ...view.verdict, expiring_certificates: expiring } } }));
   await says(page, "A certificate expires soon.");

@@ -11,6 +11,7 @@ use testkit::http_request;
 use transport::wire::{COMPARISON_SINCE, VERSIONS};
 
 use crate::keyspaces::put_with_retry;
+use crate::out_of_service::assert_sends_client_away;
 use crate::support::admin::{run_failing, run_ok, run_until, synod, words};
 use crate::support::{Cluster, Member, put};
 
@@ -115,6 +116,7 @@ async fn a_diverged_leader_is_repaired_once_and_the_archive_gets_a_new_base() {
     assert_eq!(backup.map(|response| response.status), Some(503));
     let ready = http_request(cluster.members[2].http, "GET /readyz", &[], "").await;
     assert_eq!(ready.map(|response| response.status), Some(503));
+    assert_sends_client_away(&cluster.members[2]).await;
     put_with_retry(&cluster, port, put("key", "2")).await;
     run_failing(&cluster, &words("status --check")).await;
     run_until(&cluster, &["status"], "diverged").await;

@@ -129,6 +129,7 @@ async fn a_node_with_a_new_disk_rejects_calls_until_it_has_the_log() {
     std::fs::remove_dir_all(cluster.members[2].data()).expect("a data directory");
     run_ok(&cluster, &["member", "replace", "n3", "--out=n3.join.toml"]).await;
     cluster.members[..2].iter_mut().for_each(Member::kill);
+    cluster.members[2].arguments.push("--trust-join-document".to_owned());
     cluster.members[2].join("n3.join.toml");
     assert_reports_nothing(&cluster, 2).await;
 }

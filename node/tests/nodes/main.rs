@@ -43,6 +43,7 @@ mod maintenance;
 mod named_tokens;
 mod node_restarts;
 mod online_recovery;
+mod out_of_service;
 mod outdated_disk;
 mod output;
 mod partial_partitions;

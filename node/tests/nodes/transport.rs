@@ -1,6 +1,7 @@
 //! Tests the transport on loopback, with real sockets and certificates, and several transports in one process.
 
 mod detours;
+mod dial_failures;
 mod refusals;
 mod source_ports;
 mod validity;
@@ -14,14 +15,18 @@ use quorum::NodeId;
 use relay::Relay;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
+use transport::frames::FrameScope;
 use transport::{
-    Credentials, Identity, InboundFrames, PeerAddress, QueueLimits, TrafficClass, Transport, TransportSettings,
+    CallPath, Credentials, Identity, InboundFrames, PeerAddress, QueueLimits, TrafficClass, Transport,
+    TransportSettings,
 };
 
 const CLUSTER: &str = "orders";
 const CLUSTER_ID: u64 = 0x5eed;
 /// Far longer than any step takes, so reaching this timeout means that the test hangs.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+const ANY_PATH: CallPath = CallPath::Any(FrameScope::Cluster);
 
 /// A CA in a temporary directory, which issues certificates for the tests.
 struct TestCa {
@@ -77,6 +82,16 @@ impl TestNode {
 
     fn port(&self) -> u16 {
         self.transport.local_address().port()
+    }
+
+    /// Responds to every call with its request.
+    fn echo_calls(&self) {
+        let mut calls = self.transport.accept_calls();
+        tokio::spawn(async move {
+            while let Some(call) = calls.recv().await {
+                call.response.send(call.request).expect("the caller waits");
+            }
+        });
     }
 
     fn set_peers(&self, peers: &[(u64, u16)]) {

@@ -121,6 +121,7 @@ async fn admit(shared: &Arc<SharedState>, incoming: quinn::Incoming) -> Option<(
         connection.close(CLOSE_SHUTDOWN, b"not started yet");
         return None;
     }
+    shared.addresses.record_inbound(certificate.identity.node, &connection);
     match send_welcome(shared, &connection).await {
         Ok(()) => Some((certificate, connection)),
         Err(error) => {
@@ -210,8 +211,9 @@ fn reject(
 /// Reads a peer's streams until its connection closes.
 async fn serve(shared: Arc<SharedState>, peer: NodeId, connection: Connection, inbound: impl FrameSink) {
     // A peer also dials to test a path. Such a connection has no streams, and must not replace the one in use.
-    let Ok(first) = connection.accept_uni().await else {
-        return;
+    let first = match connection.accept_uni().await {
+        Ok(first) => first,
+        Err(error) => return shared.check_close_reason(&error),
     };
     let forwarder = forwarder_of(&connection);
     if forwarder.is_some() && has_protocol(&connection, EXTRA_DETOUR_ALPN) {

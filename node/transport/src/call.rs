@@ -4,25 +4,21 @@
 //! connection. A call therefore uses its own connection with a different ALPN protocol. The caller is not registered as
 //! a peer or a guest, and its connection does not replace an existing one.
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quinn::{
-    ClientConfig, ConnectError, Connection, ConnectionError, Endpoint, ReadToEndError, TransportConfig, WriteError,
-};
-use tokio::net::lookup_host;
+use quinn::{Connection, ConnectionError, ReadToEndError, WriteError};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::detour::socket::DetourAddress;
+use super::dialer::{Dial, DialFailure, Fallbacks, Route};
 use super::frames::FrameScope;
 use super::handle::SharedState;
-use super::identity::server_name;
-use super::quic::{CLOSE_REFUSED, CLOSE_SHUTDOWN};
+use super::quic::{CLOSE_REFUSED, CLOSE_SHUTDOWN, PacketOrdering};
 use super::rejection::PeerRejection;
-use super::{Credentials, NodeCertificate, PeerAddress, Transport, TransportError};
+use super::{NodeCertificate, PeerAddress, Transport};
 
 /// The ALPN protocol of calls.
 pub(super) const ALPN: &[u8] = b"synod-call";
@@ -32,13 +28,22 @@ pub(super) const ALPN: &[u8] = b"synod-call";
 const MAX_MESSAGE_BYTES: usize = super::frames::MAX_FRAME / 2 * 3;
 /// The maximum number of incoming calls that are queued.
 const MAX_QUEUED_CALLS: usize = 16;
-/// The timeout for each step of a call: name resolution together with the handshake, receiving the request, and waiting
-/// for the caller to close the connection.
+/// The timeout for each step of a call: the handshake, receiving the request, and waiting for the caller to close the
+/// connection. DNS has its own timeout.
 const CALL_STEP_TIMEOUT: Duration = Duration::from_secs(3);
-/// The keep-alive interval while the caller waits for the response.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// How often an unanswered dial checks whether the link to the peer has changed its path.
-const ROUTE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The routes that a call may take.
+#[derive(Clone, Copy, Debug)]
+pub enum CallPath {
+    /// Every route that a link would try, except detours that frames of this scope may not take.
+    Any(FrameScope),
+    /// Also the address from which the peer has made a rejected connection, as a survivor behind a NAT does. The caller
+    /// must check that the response is from its own cluster.
+    AnyGeneration,
+    /// Only the given address, in order to test it. If that is the link's address, its detour or other source port
+    /// counts too.
+    GivenAddress,
+}
 
 /// An incoming call.
 #[derive(Debug)]
@@ -60,31 +65,16 @@ pub enum PeerCallError {
     /// This node's transport has shut down.
     #[error("this node is stopping")]
     Stopping,
-    /// This node's credentials cannot be used.
+    /// No connection was established.
     #[error(transparent)]
-    Credentials(#[from] TransportError),
-    /// The local socket failed.
-    #[error(transparent)]
-    Socket(io::Error),
-    /// The peer's host name cannot be resolved.
-    #[error("its address does not resolve: {0}")]
-    Resolve(io::Error),
-    /// The peer has only IPv6 addresses, and this local address is IPv4.
-    #[error("none of its addresses can be reached from {0}")]
-    NoAddress(SocketAddr),
-    /// The connection attempt could not be started.
-    #[error(transparent)]
-    Connect(#[from] ConnectError),
-    /// The other side did not respond in time.
-    #[error("it does not answer")]
+    Dial(#[from] DialFailure),
+    /// The request did not arrive in time.
+    #[error("the request is incomplete")]
     Timeout,
-    /// The handshake failed.
-    #[error("it runs an older version, or a certificate was rejected ({0})")]
-    Handshake(ConnectionError),
     /// One of the two nodes has rejected the other.
     #[error(transparent)]
     Rejected(PeerRejection),
-    /// The path to the peer leads through a node that the call may not pass.
+    /// The direct path does not work, and the detour leads through a node that the call may not pass.
     #[error("the detour to it leads through a node without a replica of the keyspace")]
     ForbiddenDetour,
     /// The callee does not accept calls yet.
@@ -111,10 +101,15 @@ impl PeerCallError {
     /// Returns whether the callee has proved its identity and has started, but has refused the call.
     pub fn is_refusal(&self) -> bool {
         match self {
-            Self::Rejected(PeerRejection::RefusedByPeer(reason)) => *reason != Self::Starting.to_string(),
+            Self::Rejected(PeerRejection::RefusedByPeer(_)) => !self.is_starting(),
             Self::Rejected(PeerRejection::UntrustedByPeer) => true,
             _ => false,
         }
+    }
+
+    /// Returns whether the callee does not accept calls yet.
+    pub fn is_starting(&self) -> bool {
+        matches!(self, Self::Rejected(PeerRejection::RefusedByPeer(reason)) if *reason == Self::Starting.to_string())
     }
 }
 
@@ -125,110 +120,72 @@ impl Transport {
         self.shared.calls.send_replace(Some(sender));
         calls
     }
-}
 
-/// Sends a request to a peer and returns the response. Waits for as long as the peer stays connected.
-///
-/// The call takes the same path as frames to that peer. Without a connection, it uses the peer port of `transport`,
-/// because firewalls and relays may expect no other source address.
-pub async fn call(
-    transport: &Transport,
-    credentials: &Credentials,
-    to: &PeerAddress,
-    question: &[u8],
-) -> Result<Vec<u8>, PeerCallError> {
-    call_within(FrameScope::Cluster, transport, credentials, to, question).await
-}
-
-/// Like [`call()`], but fails if the path is a detour outside `scope`.
-pub async fn call_within(
-    scope: FrameScope,
-    transport: &Transport,
-    credentials: &Credentials,
-    to: &PeerAddress,
-    question: &[u8],
-) -> Result<Vec<u8>, PeerCallError> {
-    let connection = timeout(CALL_STEP_TIMEOUT, dial(&transport.shared, credentials, to)).await;
-    let connection = connection.map_err(|_elapsed| PeerCallError::Timeout)??;
-    if let Some(detour) = DetourAddress::decode(connection.remote_address())
-        && !transport.shared.detours.residency.permits(scope, detour.forwarder)
-    {
-        return Err(PeerCallError::ForbiddenDetour);
+    /// Sends a request to a peer and returns the response. Waits for as long as the peer stays connected.
+    ///
+    /// The call first tries the route of the link to that peer. Otherwise it uses the peer port, because firewalls and
+    /// relays may expect no other source address.
+    pub async fn call(&self, to: &PeerAddress, path: CallPath, request: &[u8]) -> Result<Vec<u8>, PeerCallError> {
+        let connection = dial(&self.shared, to, path).await?;
+        let checked = self.shared.certificates.check(&connection);
+        checked.map_err(PeerCallError::Rejected)?;
+        let exchange = async {
+            send(&connection, request).await?;
+            receive(&connection).await
+        };
+        let response = exchange.await.map_err(|reason| {
+            let closed = connection.close_reason();
+            let rejection = closed.as_ref().and_then(PeerRejection::from_connection);
+            rejection.map_or(reason, PeerCallError::Rejected)
+        });
+        connection.close(CLOSE_SHUTDOWN, b"");
+        response
     }
-    transport
-        .shared
-        .certificates
-        .check(&connection)
-        .map_err(PeerCallError::Rejected)?;
-    let exchange = async {
-        send(&connection, question).await?;
-        receive(&connection).await
-    };
-    let answer = exchange.await.map_err(|reason| {
-        let closed = connection.close_reason();
-        let rejection = closed.as_ref().and_then(PeerRejection::from_connection);
-        rejection.map_or(reason, PeerCallError::Rejected)
-    });
-    connection.close(CLOSE_SHUTDOWN, b"");
-    answer
 }
 
-/// Dials the peer, and starts again if the link to it changes its path meanwhile.
-async fn dial(shared: &SharedState, credentials: &Credentials, to: &PeerAddress) -> Result<Connection, PeerCallError> {
-    loop {
-        let route = alternative_route(shared, to);
-        let remote = route.as_ref().map(|(_, address)| *address);
-        let changed = async {
-            while alternative_route(shared, to).map(|(_, address)| address) == remote {
-                sleep(ROUTE_CHECK_INTERVAL).await;
-            }
-        };
-        let connected = async {
-            let (endpoint, address) = match route {
-                Some(route) => route,
-                None => resolve(shared, to).await?,
-            };
-            connect(&endpoint, address, credentials, to).await
-        };
-        tokio::select! {
-            result = connected => return result,
-            () = changed => {}
+async fn dial(shared: &SharedState, to: &PeerAddress, path: CallPath) -> Result<Connection, PeerCallError> {
+    let dial = Dial {
+        shared,
+        node: to.node,
+        address: Some(&to.address),
+        fallbacks: match path {
+            CallPath::Any(_) => Fallbacks::Known,
+            CallPath::AnyGeneration => Fallbacks::Unverified,
+            CallPath::GivenAddress => Fallbacks::None,
+        },
+        endpoint: shared.endpoint().ok_or(PeerCallError::Stopping)?,
+        timeout: CALL_STEP_TIMEOUT,
+        probes_path: true,
+    };
+    let connect = |route: Route| async move {
+        // Reordering is not known in advance, and a call is too short to reconnect.
+        let (config, order) = (shared.client().0.call, PacketOrdering::Reordered);
+        route.connect(shared, to.node, config, order).await
+    };
+    let link_route = || link_route(shared, to, path);
+    let result = dial.run(|| link_route().ok().flatten(), connect).await;
+    result.map_err(|failure| link_route().err().unwrap_or_else(|| failure.into()))
+}
+
+/// Returns the route of the link to the peer, if the call should try it.
+fn link_route(shared: &SharedState, to: &PeerAddress, path: CallPath) -> Result<Option<Route>, PeerCallError> {
+    let Some((link, route)) = shared
+        .link(to.node)
+        .and_then(|link| Some((link.clone(), link.route()?)))
+    else {
+        return Ok(None);
+    };
+    match (path, DetourAddress::decode(route.address)) {
+        (CallPath::Any(scope), Some(detour)) if !shared.detours.residency.permits(scope, detour.forwarder) => {
+            link.extra_route(scope).map(Some).ok_or(PeerCallError::ForbiddenDetour)
+        }
+        (CallPath::Any(_) | CallPath::AnyGeneration, _) => Ok(Some(route)),
+        (CallPath::GivenAddress, _) => {
+            let is_from_peer_port = route.endpoint.local_addr().ok() == Some(shared.local_address);
+            let applies = !is_from_peer_port && link.configured_address().as_ref() == Some(&to.address);
+            Ok(applies.then_some(route))
         }
     }
-}
-
-/// Returns the route of the link to the peer, if it is a detour or has another source port. A call to an address other
-/// than the link's never takes it, because such a call may be testing that address.
-fn alternative_route(shared: &SharedState, to: &PeerAddress) -> Option<(Endpoint, SocketAddr)> {
-    let link = shared.link(to.node)?;
-    let (endpoint, address) = link.route()?;
-    let applies = link.configured_address()? == to.address && endpoint.local_addr().ok()? != shared.local_address;
-    applies.then_some((endpoint, address))
-}
-
-/// Returns the route from the peer port to the peer's address.
-async fn resolve(shared: &SharedState, to: &PeerAddress) -> Result<(Endpoint, SocketAddr), PeerCallError> {
-    let endpoint = shared.endpoint().ok_or(PeerCallError::Stopping)?;
-    let local = endpoint.local_addr().map_err(PeerCallError::Socket)?;
-    let found = lookup_host(&to.address).await;
-    let mut found = found.map_err(PeerCallError::Resolve)?;
-    let address = found.find(|address| address.is_ipv4() || local.is_ipv6());
-    Ok((endpoint, address.ok_or(PeerCallError::NoAddress(local))?))
-}
-
-async fn connect(
-    endpoint: &Endpoint,
-    address: SocketAddr,
-    credentials: &Credentials,
-    to: &PeerAddress,
-) -> Result<Connection, PeerCallError> {
-    let mut config = ClientConfig::new(Arc::new(credentials.client(ALPN)?));
-    let mut transport = TransportConfig::default();
-    transport.keep_alive_interval(Some(KEEP_ALIVE_INTERVAL));
-    config.transport_config(Arc::new(transport));
-    let name = server_name(&credentials.identity()?.cluster, to.node);
-    let connected = endpoint.connect_with(config, address, &name)?.await;
-    connected.map_err(PeerCallError::Handshake)
 }
 
 /// Returns whether this connection is a call.

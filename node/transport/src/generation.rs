@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use quinn::ConnectionError;
 use quorum::NodeId;
 use tokio::sync::watch;
 
@@ -66,8 +67,8 @@ impl Transport {
             .send_replace(Some(Arc::new(FenceNotice { request, response })));
     }
 
-    /// Returns a watch that changes whenever a peer presents another cluster ID or generation, or rejects this node as
-    /// revoked.
+    /// Returns a watch that changes whenever this node or a peer finds that they have different cluster IDs or
+    /// generations, or a peer rejects this node as revoked.
     pub fn watch_generation_mismatches(&self) -> watch::Receiver<()> {
         self.shared.generation.mismatches.subscribe()
     }
@@ -91,6 +92,14 @@ impl SharedState {
              be restored from the same file with the same flags. The ids also differ if `synod recover` has excluded \
              one of the two nodes"
         )))
+    }
+
+    /// Reports a mismatch if a peer has closed its connection because of this node's welcome. A node that cannot dial
+    /// the survivors, for example because they are behind a NAT, learns of a recovery only in this way.
+    pub(super) fn check_close_reason(&self, error: &ConnectionError) {
+        if PeerRejection::from_connection(error).is_some_and(|rejection| rejection.is_wrong_cluster_for_peer()) {
+            self.generation.mismatches.send_replace(());
+        }
     }
 
     /// Returns whether a stream that `peer` has opened with this cluster ID may still deliver frames.

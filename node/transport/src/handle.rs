@@ -18,9 +18,10 @@ use tokio::{
 use tracing::info;
 
 use super::{
-    Credentials, CredentialsError, FrameSink, IncomingCall, PeerAddress, TrafficClass, TransportError,
+    Credentials, CredentialsError, FrameSink, IncomingCall, LinkState, PeerAddress, TrafficClass, TransportError,
     TransportSettings, acceptor,
     detour::{Detours, forwarding, socket::DetourAddress},
+    dialer::{AddressBook, DialError, DialFailure},
     frames::Frame,
     generation::Generation,
     link::PeerLink,
@@ -50,6 +51,7 @@ pub(super) struct SharedState {
     client: RwLock<(quic::ClientConfigs, NodeCertificate)>,
     pub(super) certificates: CertificateChecker,
     pub(super) generation: Generation,
+    pub(super) addresses: AddressBook,
     pub(super) local_address: SocketAddr,
     pub(super) metrics: TransportMetrics,
     pub(super) log_limiter: LogRateLimiter,
@@ -108,6 +110,7 @@ impl Transport {
             client: RwLock::new(client),
             certificates: CertificateChecker::default(),
             generation: Generation::default(),
+            addresses: AddressBook::default(),
             local_address,
             metrics,
             log_limiter: LogRateLimiter::default(),
@@ -218,7 +221,15 @@ impl Transport {
 
     /// Returns why the last attempt to connect to a peer was rejected, by either side.
     pub fn rejection(&self, to: NodeId) -> Option<PeerRejection> {
-        self.shared.link(to)?.rejection().clone()
+        match self.dial_failure(to)?.error {
+            DialError::Rejected(rejection) if self.link_state(to) != LinkState::Direct => Some(rejection),
+            _ => None,
+        }
+    }
+
+    /// Returns why the last dial of a peer's configured address has failed. The link may work at another address.
+    pub fn dial_failure(&self, to: NodeId) -> Option<DialFailure> {
+        self.shared.link(to)?.dial_failure().clone()
     }
 
     /// Returns whether a peer has rejected this node's certificate as revoked, and has not accepted a connection since.

@@ -26,6 +26,7 @@
 //! - On paths that lose packets without congestion, the sender adds parity datagrams, from which the receiver recovers
 //!   lost packets before QUIC retransmits them (`parity`).
 //! - Frames to distant peers are compressed if that saves bytes ([`packing`]).
+//! - Links and calls connect in the same way, and report why they cannot ([`Transport::dial_failure`]).
 //! - Probes detect that a peer's port is closed because its process has exited ([`PortWatch`]).
 //! - While the direct path to a peer is down, the connection takes a detour through one other member (`detour`). The
 //!   direct path is still dialled, also from other source ports. Every node knows all [links](Transport::links).
@@ -44,7 +45,7 @@
 //! A **guest** is a node of this cluster that connects to this node, but is not among its configured peers. This
 //! happens when one of the two nodes was down during a membership change. Frames for a guest are sent to its source
 //! address for as long as it stays connected. A node without any data cannot connect as a peer, but can make a
-//! [`call()`].
+//! [call](Transport::call).
 //!
 //! ## Non-goals
 //!
@@ -57,6 +58,7 @@ mod backoff;
 mod call;
 mod congestion;
 mod detour;
+mod dialer;
 mod error;
 pub mod frames;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -86,8 +88,9 @@ use bytes::Bytes;
 use quorum::NodeId;
 use tokio::sync::mpsc;
 
-pub use call::{IncomingCall, PeerCallError, call, call_within};
+pub use call::{CallPath, IncomingCall, PeerCallError};
 pub use detour::links::{Link, LinkState};
+pub use dialer::{DialError, DialFailure, PathFault};
 pub use error::{CredentialsError, InvalidSettingError, TransportError};
 pub use handle::Transport;
 pub use identity::{Identity, IdentityError};

@@ -1,8 +1,9 @@
 //! The link to one peer: dials it, sends frames while connected, and reconnects.
 
-mod dial;
+mod address_check;
 mod direct;
 mod extra_detours;
+mod handshake;
 mod heavy_loss;
 mod liveness;
 mod replacement;
@@ -10,7 +11,6 @@ mod rerouting;
 
 use std::{
     collections::BTreeMap,
-    net::SocketAddr,
     pin::pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError, RwLock,
@@ -33,6 +33,7 @@ use super::{
     LinkState, QueueLimits, TrafficClass,
     congestion::RecentRoundTrips,
     detour::{choice::HoldDown, residency::Residency},
+    dialer::{DialFailure, Route},
     frames::Frame,
     handle::SharedState,
     metrics::{DropReason, GaugeUpdater, PeerMetrics},
@@ -74,8 +75,8 @@ pub(super) struct PeerLink {
     outbound: Mutex<Option<OutboundConnection>>,
     /// The wire version of the latest connection, or 0 if there has been none.
     last_version: AtomicU16,
-    /// Why the last dial was rejected, if it was.
-    rejection: Mutex<Option<PeerRejection>>,
+    /// Why the last dial of the direct path, or the last test of the configured address, has failed.
+    dial_failure: Mutex<Option<DialFailure>>,
     /// Whether the peer has rejected this node's certificate as revoked since it last accepted a connection.
     reports_revocation: AtomicBool,
     /// Counts possible message losses between the two nodes.
@@ -119,6 +120,13 @@ struct OutboundConnection {
 }
 
 impl OutboundConnection {
+    fn route(&self) -> Route {
+        Route {
+            endpoint: self.endpoint.clone(),
+            address: self.connection.remote_address(),
+        }
+    }
+
     /// Returns the state of a link on which this connection works.
     fn state(&self) -> LinkState {
         self.forwarder.map_or(LinkState::Direct, LinkState::Detour)
@@ -139,7 +147,7 @@ impl PeerLink {
             heavy_loss: AtomicBool::new(false),
             outbound: Mutex::new(None),
             last_version: AtomicU16::new(0),
-            rejection: Mutex::new(None),
+            dial_failure: Mutex::new(None),
             reports_revocation: AtomicBool::new(false),
             loss_count: Arc::default(),
             retry: Notify::new(),
@@ -227,11 +235,9 @@ impl PeerLink {
         self.outbound().as_ref()?.forwarder
     }
 
-    /// Returns the endpoint and the remote address of the outbound connection.
-    pub(super) fn route(&self) -> Option<(Endpoint, SocketAddr)> {
-        let outbound = self.outbound();
-        let outbound = outbound.as_ref()?;
-        Some((outbound.endpoint.clone(), outbound.connection.remote_address()))
+    /// Returns the route of the outbound connection.
+    pub(super) fn route(&self) -> Option<Route> {
+        self.outbound().as_ref().map(OutboundConnection::route)
     }
 
     pub(super) fn configured_address(&self) -> Option<String> {
@@ -264,8 +270,8 @@ impl PeerLink {
         Some(self.last_version.load(Ordering::Relaxed)).filter(|version| *version > 0)
     }
 
-    pub(super) fn rejection(&self) -> MutexGuard<'_, Option<PeerRejection>> {
-        self.rejection.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn dial_failure(&self) -> MutexGuard<'_, Option<DialFailure>> {
+        self.dial_failure.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn reports_revocation(&self) -> bool {
@@ -404,8 +410,10 @@ impl PeerLink {
         let mut probing = pin!(OptionFuture::from(probing).fuse());
         let mut ended = pin!(self.wait_for_replacement(shared, outbound, dialer));
         let mut monitor = pin!(self.monitor(outbound));
+        let mut address_check = pin!(self.check_configured_address(shared, outbound));
         let end = loop {
             tokio::select! {
+                () = &mut address_check, if is_direct => {}
                 _ = &mut probing => {}
                 () = &mut monitor => {}
                 ended = &mut ended => match ended {

@@ -31,6 +31,7 @@ use tokio::{
 };
 use tracing::{debug, info};
 
+use super::dialer::canonical;
 use super::metrics::PeerMetrics;
 
 /// How often a watched peer is probed.
@@ -196,12 +197,9 @@ impl PortProbe {
     }
 }
 
-fn connect(local: IpAddr, peer: SocketAddr) -> io::Result<UdpSocket> {
-    // A dual-stack endpoint represents IPv4 peers by mapped IPv6 addresses.
-    let peer = match peer.ip().to_canonical() {
-        ip @ IpAddr::V4(_) => SocketAddr::new(ip, peer.port()),
-        IpAddr::V6(_) => peer,
-    };
+/// Opens a socket on a free port that is connected to `peer`, so that it receives ICMP errors.
+pub(super) fn connect(local: IpAddr, peer: SocketAddr) -> io::Result<UdpSocket> {
+    let peer = canonical(peer);
     let local = match (local.to_canonical(), peer) {
         (IpAddr::V6(_), SocketAddr::V4(_)) => Ipv4Addr::UNSPECIFIED.into(),
         (IpAddr::V4(_), SocketAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),

@@ -20,6 +20,7 @@ use tracing::info;
 use super::{
     CongestionControl, Credentials, TransportError, TransportSettings,
     congestion::{ACK_THRESHOLD, RateControllerFactory, has_reordering},
+    dialer::path_probe::ProbeAwareIdGenerator,
 };
 
 /// The initial congestion window. With Cubic's default of 14 kB, a path with a round trip of 200 ms takes seven seconds
@@ -125,7 +126,10 @@ fn endpoint_config() -> EndpointConfig {
     let mut config = EndpointConfig::default();
     config
         .max_udp_payload_size(MTU_UPPER_BOUND)
-        .expect("the bound is a valid UDP payload size");
+        .expect("the bound is a valid UDP payload size")
+        .cid_generator(|| Box::<ProbeAwareIdGenerator>::default())
+        // Several peers may probe at once.
+        .min_reset_interval(Duration::from_millis(1));
     config
 }
 
@@ -134,6 +138,7 @@ fn endpoint_config() -> EndpointConfig {
 pub(super) struct ClientConfigs {
     pub(super) link: ClientConfig,
     pub(super) extra_detour: ClientConfig,
+    pub(super) call: ClientConfig,
 }
 
 pub(super) fn client_configs(credentials: &Credentials) -> Result<ClientConfigs, TransportError> {
@@ -141,6 +146,7 @@ pub(super) fn client_configs(credentials: &Credentials) -> Result<ClientConfigs,
     Ok(ClientConfigs {
         link: config(credentials.client(super::tls::ALPN)?),
         extra_detour: config(credentials.client(super::tls::EXTRA_DETOUR_ALPN)?),
+        call: config(credentials.client(super::call::ALPN)?),
     })
 }
 

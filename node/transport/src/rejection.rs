@@ -104,6 +104,12 @@ impl PeerRejection {
         matches!(self, PeerRejection::RefusedByPeer(reason) if *reason == revoked_close_reason(me))
     }
 
+    /// Returns whether the peer has rejected this node as a member of another cluster or generation.
+    pub(super) fn is_wrong_cluster_for_peer(&self) -> bool {
+        let prefix = PeerRejection::WrongCluster(String::new()).to_string();
+        matches!(self, PeerRejection::RefusedByPeer(reason) if reason.starts_with(&prefix))
+    }
+
     /// Converts a connection error to a rejection. Returns `None` if the network or the peer is merely down.
     pub fn from_connection(error: &ConnectionError) -> Option<Self> {
         match error {
@@ -195,6 +201,13 @@ mod tests {
         assert_eq!(PeerRejection::Revoked(NodeId(4)).to_string(), released);
         let received = PeerRejection::RefusedByPeer(released.to_owned());
         assert!(received.is_own_revocation(NodeId(4)) && !received.is_own_revocation(NodeId(3)));
+    }
+
+    #[test]
+    fn the_close_reason_of_released_builds_tells_a_node_of_another_generation() {
+        let released = "it belongs to another cluster: its cluster id is 0000000000000001";
+        assert!(PeerRejection::RefusedByPeer(released.to_owned()).is_wrong_cluster_for_peer());
+        assert!(!PeerRejection::RefusedByPeer("it is busy".to_owned()).is_wrong_cluster_for_peer());
     }
 
     #[test]

@@ -75,8 +75,8 @@ pub struct TransportSettings {
     pub bulk: QueueLimits,
     /// The flow-control window of a stream, which limits the bytes that QUIC buffers at both ends.
     pub stream_window: u32,
-    /// Whether only [calls](super::call()) are accepted, so that other nodes do not mistake this process for a running
-    /// member.
+    /// Whether only [calls](super::Transport::call) are accepted, so that other nodes do not mistake this process for a
+    /// running member.
     pub calls_only: bool,
     /// The longest frame, in bytes of payload, that is sent or accepted.
     pub max_frame: usize,

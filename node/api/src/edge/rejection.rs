@@ -91,6 +91,11 @@ impl RequestRejection {
         RequestRejection::new(StatusCode::BAD_REQUEST, Code::Unavailable, reason)
     }
 
+    /// Returns whether another node can serve the request.
+    pub(crate) fn moves_client(&self) -> bool {
+        self.grpc == Code::Unavailable && self.http != StatusCode::BAD_REQUEST
+    }
+
     /// Converts to a gRPC status.
     pub(crate) fn status(self) -> Status {
         Status::new(self.grpc, self.reason)
@@ -108,7 +113,7 @@ impl RequestRejection {
     /// Converts to the status of a gRPC write. If another node can serve the write, the status message is replaced by
     /// [`RETRY_NEXT_ENDPOINT`], and the original reason is sent in the trailer `synod-reason`.
     pub(crate) fn into_write_status(self) -> Status {
-        if self.grpc != Code::Unavailable || self.http == StatusCode::BAD_REQUEST {
+        if !self.moves_client() {
             return self.status();
         }
         let mut status = Status::unavailable(RETRY_NEXT_ENDPOINT);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::response::Response;
 use axum::{Router, middleware};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tonic::codegen::{BoxFuture, Service as _};
 
 use super::dispatch::ServiceRouter;
@@ -76,6 +76,8 @@ pub(crate) struct ConnectionRouter {
     pub(crate) client: IpAddr,
     /// The gates that the connection's socket checks.
     pub(crate) gates: ConnectionGates,
+    /// Notified by a request that another node would serve better.
+    pub(crate) should_move: Arc<Notify>,
 }
 
 impl ConnectionRouter {
@@ -86,8 +88,17 @@ impl ConnectionRouter {
     ) -> Result<Cow<'_, Arc<KeyspaceServices>>, RequestRejection> {
         let services = match self.selector.select(hosts)? {
             None => Cow::Borrowed(&self.fallback),
-            Some(name) => Cow::Owned(self.selector.services(&name)?.admit(&self.gates)?),
+            Some(name) => {
+                let admitted = self.selector.services(&name).and_then(|found| found.admit(&self.gates));
+                if admitted.as_ref().is_err_and(RequestRejection::moves_client) {
+                    self.should_move.notify_one();
+                }
+                Cow::Owned(admitted?)
+            }
         };
+        if services.grpc.api.moves_clients() {
+            self.should_move.notify_one();
+        }
         services.grpc.api.record_client(self.client);
         Ok(services)
     }

@@ -1,7 +1,7 @@
 //! The checks and responses of `/livez` and `/readyz`, on the admin port and on the client port.
 //!
 //! * `/livez`: the driver is running. Liveness never depends on peers, because a restart does not repair a network.
-//! * `/readyz`: this node has recovered from disk, is nearly up to date, and has opened its keyspaces
+//! * `/readyz`: this node is not [`OutOfService`], is nearly up to date, and has opened its keyspaces
 //!   ([`StartingKeyspaces`]). The client port adds etcd's checks, which need a quorum.
 //!
 //! As in etcd, `?verbose` lists every check, `?exclude=NAME` skips one, and `/livez/NAME` or `/readyz/NAME` runs only one.
@@ -14,7 +14,7 @@ use axum::extract::{Path, Query};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 pub use starting_keyspaces::StartingKeyspaces;
-use status::{DiskStatus, NodeStatus};
+use status::{DiskStatus, NodeStatus, OutOfService};
 
 /// A driver that has published nothing for this time counts as stuck.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -34,9 +34,6 @@ pub enum ProbeError {
     /// The node has joined with an empty disk, and has not yet applied the configuration change that added it.
     #[error("this node has a new disk, and has not received the log from its peers yet")]
     Joining,
-    /// The state lacks slots that it once had.
-    #[error("the state is incomplete: this node is replaying its journal, or needs a snapshot")]
-    StateIncomplete,
     /// The node is fetching a snapshot, and has received this percentage.
     #[error("catching up: snapshot {0} %")]
     FetchingSnapshot(u8),
@@ -61,15 +58,9 @@ pub enum ProbeError {
     /// The node is being drained.
     #[error("this node is about to stop: it is being drained")]
     Draining,
-    /// The configuration with this epoch has removed the node.
-    #[error("this node was removed: it is not a member in epoch {0}")]
-    Removed(u64),
-    /// The peers reject the node's certificate.
-    #[error("the certificate of this node is revoked: see `synod member revoked` on another node")]
-    Revoked,
-    /// The keyspace rejects clients during a restore, migration or repair; the text is [`NodeStatus::closed_reason`].
+    /// The replica is [`OutOfService`] for this reason.
     #[error("{0}")]
-    KeyspaceClosed(String),
+    OutOfService(String),
     /// Some keyspaces are still being opened.
     #[error("{first} {} being opened", if *.more == 0 { "is".to_owned() } else { format!("and {more} more are") })]
     KeyspacesOpening {
@@ -180,26 +171,34 @@ pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<CheckResult> {
     } else {
         Ok(())
     };
-    let member = match status.may_stop {
-        Some(epoch) => Err(ProbeError::Removed(epoch)),
-        None if status.revoked => Err(ProbeError::Revoked),
-        None => Ok(()),
+    let in_service = |check| {
+        let reason = status.out_of_service().find(|reason| check_for(*reason) == check);
+        reason.map_or(Ok(()), |reason| Err(ProbeError::OutOfService(reason.to_string())))
     };
-    let open = status
-        .closed_reason()
-        .map(ProbeError::KeyspaceClosed)
-        .map_or(Ok(()), Err);
+    let is_current = caught_up(status, ready_lag).and(joined(status));
     vec![
         ("recovered", recovered(status)),
-        (
-            "caught_up",
-            caught_up(status, ready_lag).and(complete(status)).and(synced(status)),
-        ),
+        ("caught_up", is_current.and(in_service("caught_up")).and(synced(status))),
         ("space", space),
+        ("disk", in_service("disk")),
         ("staying", staying),
-        ("member", member),
-        ("open", open),
+        ("member", in_service("member")),
+        ("open", in_service("open")),
     ]
+}
+
+/// Returns the name of the readiness check that fails for this reason.
+fn check_for(reason: OutOfService<'_>) -> &'static str {
+    match reason {
+        OutOfService::StateIncomplete | OutOfService::NeedsSnapshot | OutOfService::CannotCatchUp => "caught_up",
+        // That check also fails if a quorum needs this node.
+        OutOfService::DiskFull => "space",
+        OutOfService::DiskHangs => "disk",
+        OutOfService::Removed(_) | OutOfService::Revoked => "member",
+        OutOfService::Diverged | OutOfService::Migrating(_) | OutOfService::RolledBack | OutOfService::Restoring => {
+            "open"
+        }
+    }
 }
 
 /// Returns whether a log has recovered from disk and is nearly up to date. These are the readiness checks that a
@@ -220,11 +219,9 @@ fn synced(status: &NodeStatus) -> Result<(), ProbeError> {
     status.initial_sync.map_or(Ok(()), |_| Err(ProbeError::InitialSync))
 }
 
-fn complete(status: &NodeStatus) -> Result<(), ProbeError> {
+fn joined(status: &NodeStatus) -> Result<(), ProbeError> {
     if status.is_joining() {
         Err(ProbeError::Joining)
-    } else if status.state_incomplete {
-        Err(ProbeError::StateIncomplete)
     } else {
         Ok(())
     }
@@ -286,12 +283,12 @@ mod tests {
             draining: true,
             ..status.clone()
         };
-        assert!(ready_checks(&leaving, 95)[3].1.is_err());
+        assert!(ready_checks(&leaving, 95)[4].1.is_err());
         let removed = NodeStatus {
             may_stop: Some(2),
             ..status
         };
-        assert!(ready_checks(&removed, 95)[4].1.is_err());
+        assert!(ready_checks(&removed, 95)[5].1.is_err());
     }
 
     #[test]

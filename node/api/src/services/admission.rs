@@ -17,12 +17,12 @@
 //! cluster that the restore has not finished in the meantime. During a live migration, clients are rejected
 //! immediately, with an error that makes them try their next endpoint, which is the etcd cluster. The same applies
 //! after a rollback to etcd, except for the calls that are needed to make a backup. A replica whose state has
-//! diverged (C13) also sends its clients to their next endpoint.
+//! diverged (C13), or whose disk hangs, also sends its clients to their next endpoint.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use status::NodeStatus;
+use status::{NodeStatus, OutOfService};
 use storage::machine::KvError;
 use tokio::time::timeout;
 use tonic::Status;
@@ -56,7 +56,29 @@ const LEADER_STREAM_PATHS: [&str; 3] = [
 #[derive(Clone)]
 pub(crate) struct DelayedMarker;
 
+/// Returns whether the call with this path is sent to the client's next endpoint.
+fn redirects(reason: OutOfService<'_>, path: &str) -> bool {
+    match reason {
+        OutOfService::Diverged | OutOfService::DiskHangs | OutOfService::Migrating(_) => path != STATUS_PATH,
+        OutOfService::RolledBack => path != LOGIN_PATH && !path.starts_with(MAINTENANCE_PREFIX),
+        // `Api::admit` rejects these calls with the error of a removed etcd member.
+        OutOfService::Removed(_) | OutOfService::Revoked => false,
+        // These calls first check with the cluster, or wait for the state.
+        OutOfService::Restoring
+        | OutOfService::StateIncomplete
+        | OutOfService::NeedsSnapshot
+        | OutOfService::CannotCatchUp => false,
+        // Reads, and the calls that free space, may still work.
+        OutOfService::DiskFull => false,
+    }
+}
+
 impl Api {
+    /// Returns whether this replica's clients should connect to another node.
+    pub(crate) fn moves_clients(&self) -> bool {
+        self.status().out_of_service().any(OutOfService::moves_clients)
+    }
+
     /// Returns the future that the call with this path must wait for, or `None` if the call can be served immediately.
     pub(crate) fn admission_delay(
         &self,
@@ -66,8 +88,7 @@ impl Api {
         let status = self.status();
         let lacks_leader = (needs_leader || path == LOGIN_PATH) && !status.has_healthy_leader();
         let needs_open = path != STATUS_PATH;
-        let redirects = (needs_open && (status.take_over.is_some() || status.is_quarantined()))
-            || (status.handed_back && path != LOGIN_PATH && !path.starts_with(MAINTENANCE_PREFIX));
+        let redirects = status.out_of_service().any(|reason| redirects(reason, path));
         let is_closed = needs_open && status.restoring;
         let needs_users = !path.starts_with(KV_PREFIX);
         let lacks_users = needs_users && !self.inner.store.is_complete();

@@ -1,7 +1,7 @@
 //! `grpc.health.v1.Health`: reports whether clients should use this node, for load balancers and Kubernetes.
 //!
-//! The result matches `/readyz`: the node has a complete state, is not stopping, and is not fetching a snapshot. A
-//! node without a leader counts as healthy, because it still serves serializable reads.
+//! A replica is serving once it has recovered, unless it is draining or [out of service](status::OutOfService). A node
+//! without a leader counts as healthy, because it still serves serializable reads.
 
 use std::time::Duration;
 
@@ -48,8 +48,7 @@ impl Health for Api {
 impl Api {
     fn health(&self) -> ServingStatus {
         let status = self.status();
-        let has_state = status.recovered && !status.state_incomplete && status.catching_up.is_none();
-        if has_state && !status.draining && status.closed_reason().is_none() {
+        if status.recovered && !status.draining && status.out_of_service().next().is_none() {
             ServingStatus::Serving
         } else {
             ServingStatus::NotServing

@@ -144,10 +144,12 @@ fn unhealthy_reason(api: &Api, asked: &[(String, String)]) -> Option<String> {
         return Some(format!("ALARM {alarm}"));
     }
     let status = api.status();
+    let serializable = asks("serializable", "true");
+    if let Some(reason) = status.health_errors(serializable).next() {
+        return Some(reason);
+    }
     match status.leader {
-        _ if status.restoring || status.is_quarantined() => status.closed_reason(),
-        _ if status.state_incomplete => Some(ProbeError::StateIncomplete.to_string()),
-        _ if asks("serializable", "true") => None,
+        _ if serializable => None,
         None => Some("RAFT NO LEADER".to_owned()),
         Some(_) if !status.can_commit() => Some("etcdserver: no quorum".to_owned()),
         Some(_) => None,

@@ -137,7 +137,8 @@ impl ExpectedHistory {
 pub(super) fn check_latest(live: &LiveCluster<'_>, reader: &ArchiveReader, history: &History) -> anyhow::Result<()> {
     let (name, url) = (&history.id().keyspace, reader.bucket().url());
     let keyspace = live.served().into_iter().flatten().find(|one| one.name == *name);
-    let expected = keyspace.and_then(|keyspace| ExpectedHistory::fetch(live, keyspace).ok());
+    let warn = |error| eprintln!("warning: cannot check that this is the latest archive of {name}: {error:#}");
+    let expected = keyspace.and_then(|keyspace| ExpectedHistory::fetch(live, keyspace).map_err(warn).ok());
     let Some((expected, _)) = expected.filter(|(expected, _)| is_same_archive(&expected.url, url)) else {
         return Ok(());
     };

@@ -162,6 +162,7 @@ pub(super) fn reissue(join: &JoinArgs) -> Result<()> {
     let goal = MemberEditor::new(live.newest());
     let member = goal.find(&join.member)?;
     let name = &member.name;
+    // The members that know of a start may not have responded. The node checks its document again (A14).
     if !join.has_data && activity::has_run(&live, member) {
         let kept = match keyspace(&join.admin) {
             Some(_) => String::new(),

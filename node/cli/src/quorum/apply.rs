@@ -93,7 +93,7 @@ pub(super) fn run(apply: &ApplyArgs) -> ExitCode {
             })?;
             let names_system = document::parse(&name, &text).0.contains_key("system");
             let sets_system = apply.system.is_some() || (names_system && after.spec() != live.newest().spec());
-            if names_system && *after.spec() == SystemSpec::Majority && awaits_rejoin(&apply.common.admin) {
+            if names_system && *after.spec() == SystemSpec::Majority && may_await_rejoin(&apply.common.admin) {
                 eprintln!(
                     "warning: `synod recover --rejoin` replaces the majorities that the recovery has chosen. To keep \
                      them, add --keep-quorums to that command"
@@ -107,8 +107,8 @@ pub(super) fn run(apply: &ApplyArgs) -> ExitCode {
     exit_code("quorum apply", done)
 }
 
-/// Returns whether the lost nodes of a recovery have yet to rejoin. Only the status of `default` shows that.
-fn awaits_rejoin(nodes: &Endpoints) -> bool {
+/// Returns whether the lost nodes of a recovery may have yet to rejoin. Only the status of `default` shows that.
+fn may_await_rejoin(nodes: &Endpoints) -> bool {
     let endpoints = nodes
         .endpoints
         .iter()
@@ -117,7 +117,7 @@ fn awaits_rejoin(nodes: &Endpoints) -> bool {
         endpoints: endpoints.collect(),
         ..nodes.clone()
     };
-    ClusterStatus::fetch(&default).is_ok_and(|default| default.most_current().recovery.is_some())
+    !ClusterStatus::fetch(&default).is_ok_and(|default| default.most_current().recovery.is_none())
 }
 
 /// Reconfigures a cluster that has a survival goal to an explicit quorum system, which ends the goal.

@@ -12,22 +12,24 @@ pub(super) fn summary(
     availability: &Availability,
     verdict: Result<&Verdict, &VerdictError>,
     rows: &[KeyspaceSummary],
+    connection_errors: &[String],
 ) -> String {
     let line = availability.summary();
+    let errors = String::from_iter(connection_errors.iter().map(|error| format!("\n{error}")));
     let degraded = count_worse(rows, KeyspaceHealth::Degraded, "NOT EVERY NODE VOTES");
     let verdict = match verdict {
         Ok(verdict) => verdict,
-        Err(_) if rows.is_empty() => return line,
+        Err(_) if rows.is_empty() => return line + &errors,
         Err(error) => {
             let stopped = count_worse(rows, KeyspaceHealth::Unavailable, "WRITES DO NOT WORK");
-            return format!("{line}{stopped}{degraded}; this tolerance is only that of default: {error}");
+            return format!("{line}{stopped}{degraded}; this tolerance is only that of default: {error}{errors}");
         }
     };
     let line = match availability.log().goal {
         Some(Compliance::Unmet) if rows.is_empty() => format!("{line}; the goal is {GOAL_UNMET}"),
         _ => line + &degraded,
     };
-    let text = line + &describe_links(&verdict.failed_links);
+    let text = line + &describe_links(&verdict.failed_links) + &errors;
     let text = describe_diverged(verdict)
         .chain(verdict.recovery_advice.clone())
         .chain(describe_fenced(verdict))

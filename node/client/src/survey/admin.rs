@@ -5,6 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use admin_api::FailureBody;
 use base::tls::TLS_REQUIRED_MESSAGE;
 use clap::Args;
 use clap::builder::{PathBufValueParser, TypedValueParser};
@@ -87,6 +88,15 @@ impl RequestError {
     #[must_use]
     pub fn is_placed_elsewhere(&self) -> bool {
         matches!(self, RequestError::Status { code, .. } if *code == PLACED_ELSEWHERE)
+    }
+
+    /// Returns the reason of a node that runs, but serves nothing, for example because it waits to join.
+    #[must_use]
+    pub fn unavailable_reason(&self) -> Option<String> {
+        let RequestError::Status { code: 503, body, .. } = self else {
+            return None;
+        };
+        Some(serde_json::from_str::<FailureBody>(body).ok()?.reason)
     }
 
     fn transport(endpoint: &Endpoint, cause: HttpError) -> RequestError {

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use status::{Abstention, MigrationStatus};
 
 use super::cluster_status::ClusterStatus;
+use super::connections::running_nodes;
 use super::report;
 use super::verdict::{CANNOT_ELECT, abbreviate, absent, describe_abstentions, describe_failure, describe_writes};
 
@@ -25,6 +26,8 @@ pub struct Availability {
     members: Vec<Member>,
     /// The members that the other nodes cannot reach, including learners.
     pub down: Vec<NodeId>,
+    /// The members that have responded to this command.
+    running: BTreeSet<NodeId>,
     /// The members in `down` that run, each with the reason why connections to it are rejected.
     rejected: BTreeMap<NodeId, String>,
     /// The members that did not respond to this command but are connected to their peers. Either their admin ports are
@@ -92,6 +95,7 @@ impl Availability {
         };
         let missing = live.missing_members();
         Availability {
+            running: running_nodes(live),
             rejected: down.iter().filter_map(rejection).collect(),
             unresponsive: select(&|member| missing.contains(&member) && absence(member).is_none()),
             unstarted: select(&|member| down.contains(&member.node) && is_unstarted(member)),
@@ -246,8 +250,14 @@ impl Availability {
             .flat_map(absent)
             .filter(|member| member.abstention.is_none());
         let down: BTreeMap<NodeId, &str> = down.map(|member| (member.node, member.name.as_str())).collect();
-        let names: Vec<&str> = down.into_values().collect();
-        let mut unavailable = Vec::from_iter((!names.is_empty()).then(|| format!("down: {}", names.join(", "))));
+        let mut unavailable = Vec::new();
+        for (heading, is_running) in [("down", false), ("running, but cut off", true)] {
+            let selected = down
+                .iter()
+                .filter(|(node, _)| self.running.contains(node) == is_running);
+            let names = Vec::from_iter(selected.map(|(_, name)| *name));
+            unavailable.extend((!names.is_empty()).then(|| format!("{heading}: {}", names.join(", "))));
+        }
         for reason in BTreeSet::from_iter(self.rejected.values()) {
             unavailable
                 .extend(self.list_members(&format!("{reason}:"), |node| self.rejected.get(&node) == Some(reason)));
@@ -365,6 +375,36 @@ mod tests {
         (live.nodes[0].1.leader, live.nodes[0].1.may_stop) = (None, Some(2));
         let summary = Availability::evaluate(&live).summary();
         assert!(summary.starts_with("UNKNOWN whether writes work"), "{summary}");
+    }
+
+    #[test]
+    fn nodes_that_respond_are_not_called_down_and_get_no_recovery() {
+        let mut live = live("majority", &[3, 4, 5], &[]);
+        let mut third = live.nodes[1].1.clone();
+        (third.node, third.leader, third.recovered) = (3, None, true);
+        let mut verdict = Availability::evaluate(&live).verdict;
+        live.nodes[0].1.chosen = 1;
+        verdict.recovery_advice = live.nodes[0].1.recovery_advice(&verdict);
+        assert!(
+            verdict
+                .recovery_advice
+                .as_deref()
+                .is_some_and(status::suggests_recovery)
+        );
+
+        live.nodes.push(("e3".to_owned(), third));
+        let summary = Availability::evaluate(&live).summary();
+        assert!(
+            summary.ends_with("; down: n4, n5; running, but cut off: n3"),
+            "{summary}"
+        );
+        super::super::connections::correct_verdict(&live, &mut verdict);
+        assert_eq!(verdict.summary, "writes have stopped: too few nodes reach each other");
+        let advice = verdict.recovery_advice.expect("there is an outage");
+        assert!(
+            advice.starts_with("First repair the connections to n3. If the nodes"),
+            "{advice}"
+        );
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //! * [`verdict`]: the verdict over all keyspaces
 //! * [`placement`]: the regions that a keyspace is restricted to
 //! * [`availability`]: the summary line and the tables that show a verdict
+//! * [`connections`]: why nodes cannot connect to each other
 //! * [`estimate`]: commit and election latency, predicted from measured round trips
 //! * [`reads`]: the effect of local reads on read and write latency
 //! * [`discovery`]: the likely admin addresses of members that the caller did not name
@@ -15,6 +16,7 @@
 pub mod admin;
 pub mod availability;
 pub mod cluster_status;
+pub mod connections;
 pub mod discovery;
 pub mod estimate;
 pub mod keyspace_endpoints;

@@ -10,6 +10,7 @@ use status::MigrationStatus;
 
 use super::admin::{RequestError, get, split_keyspace};
 use super::cluster_status::ClusterStatus;
+use super::connections::correct_verdict;
 
 /// The summary line names at most this many keyspaces.
 const MAX_NAMES: usize = 3;
@@ -43,16 +44,22 @@ pub fn fetch_from(endpoint: &str, timeout: Duration) -> Result<Verdict, VerdictE
 }
 
 /// Returns the verdict of the best informed node that gives one. That node has a leader, and reaches the most members.
+/// Without any leader, a node with an unfinished recovery comes first, because the others may not know of it.
 pub fn fetch(live: &ClusterStatus, timeout: Duration) -> Result<Verdict, VerdictError> {
-    let mut nodes: Vec<_> = live.nodes.iter().collect();
+    let (mut nodes, has_leader) = (Vec::from_iter(&live.nodes), live.leader().is_some());
     nodes.sort_by_key(|(_, status)| {
         let is_leader = status.leader == Some(status.node);
-        Reverse((status.can_commit(), status.connected_nodes().len(), is_leader))
+        let is_recovering = status.recovery.as_ref().is_some_and(|recovery| !recovery.finished);
+        let connected = status.connected_nodes().len();
+        Reverse((is_recovering && !has_leader, status.can_commit(), connected, is_leader))
     });
     let mut last_error = VerdictError::NoMember;
     for (endpoint, _) in nodes {
         match fetch_from(endpoint, timeout) {
-            Ok(verdict) => return Ok(verdict),
+            Ok(mut verdict) => {
+                correct_verdict(live, &mut verdict);
+                return Ok(verdict);
+            }
             Err(error) => last_error = error,
         }
     }

@@ -12,8 +12,9 @@ use paxos::{DiskSpace, MemberId, MemberProgress, Replica, ReplicaRole};
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem as _};
 use settings::Settings;
 use status::{
-    Abstention, CORRUPT, ConfigurationStatus, DiskStatus, InitialSync, MemberStatus, MigrationStatus, NO_SPACE,
-    NoReadLeaseReason, NodeStatus, QueueLengths, ReadsStatus, RejectionStatus, Role, short_of_votes,
+    Abstention, CORRUPT, ConfigurationStatus, ConnectionErrorStatus, DiskStatus, InitialSync, MemberStatus,
+    MigrationStatus, NO_SPACE, NoReadLeaseReason, NodeStatus, QueueLengths, ReadsStatus, RejectionStatus, Role,
+    short_of_votes,
 };
 use storage::machine::{Alarm, Alarms, CopyProgress, Reader};
 use storage::memory::MemoryBudget;
@@ -122,6 +123,7 @@ impl StatusPublisher {
             short_of_votes: stalled || self.is_short_of_votes(&status, &abstaining, transport),
             stalled,
             waiting_since,
+            disk_stalled_since: (status.stalled).then(|| previous.disk_stalled_since.unwrap_or_else(Instant::now)),
             admitted_in: previous.admitted_in.min(self.admitted_in(&status)),
             abstaining,
             chosen: status.chosen.0,
@@ -374,6 +376,13 @@ impl StatusPublisher {
                     reason: rejection.cause().to_owned(),
                     message: rejection.to_string(),
                 }),
+                connection_error: transport
+                    .dial_failure(member.node)
+                    .map(|failure| ConnectionErrorStatus {
+                        reason: failure.error.reason().to_owned(),
+                        message: failure.error.to_string(),
+                        address: failure.address,
+                    }),
                 wire_version: transport.wire_version(member.node),
                 spoke: self
                     .peer_versions

@@ -293,6 +293,7 @@ impl ApiMetrics {
                 | RequestError::OutsidePlacement(_)
                 | RequestError::StateIncomplete
                 | RequestError::ChangeInProgress
+                | RequestError::PeerUnchecked(_)
                 | RequestError::ChangeLockLost,
             ) => inner.rejected.inc(),
             Err(RequestError::Unknown(UnknownOutcome::TimedOut)) => inner.timed_out.inc(),

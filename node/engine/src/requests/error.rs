@@ -20,6 +20,8 @@ pub enum RequestError {
     StateIncomplete,
     /// The configuration change was not executed, because another administrator's change is in progress.
     ChangeInProgress,
+    /// The change was not executed, because the given voter runs, but does not say whether it is making another one.
+    PeerUnchecked(NodeId),
     /// The change was not executed, because its lock was not confirmed (M12). It can be assessed again at once.
     ChangeLockLost,
     /// The request may or may not have been executed.
@@ -67,6 +69,9 @@ impl fmt::Display for RequestError {
             }
             RequestError::OutsidePlacement(node) => {
                 return write!(f, "not done: node {node} is outside the regions in which this keyspace is placed");
+            }
+            RequestError::PeerUnchecked(node) => {
+                return write!(f, "not done: node {node} runs, but does not report whether it is making another change");
             }
             RequestError::ChangeInProgress => "not done: another administrator's change is in progress",
             RequestError::ChangeLockLost => "not done: the connection to a peer was interrupted while the change was assessed",

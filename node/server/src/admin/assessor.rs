@@ -8,12 +8,11 @@ use control::view::{ClusterView, DEFAULT_KEYSPACE, LogView};
 use engine::requests::{AssessmentFuture, ChangeAssessor, LockFuture, RequestError};
 use paxos::{ChangeRejection, RejectionReason};
 use quorum::{Configuration, Member, NodeId};
-use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout_at};
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::timeout;
 use transport::PeerAddress;
 
 use super::change_lock;
-use crate::calls::CallRequest;
 use crate::cluster_logs::{ClusterLogs, ViewError};
 
 /// How long a member has to respond at its peer address. It leaves time for the change within etcdctl's timeout.
@@ -103,14 +102,12 @@ impl ClusterAssessor {
             node: member.node,
             address: member.address.clone(),
         }));
-        let mut unreachable: BTreeSet<NodeId> = peers.iter().map(|peer| peer.node).collect();
-        let mut calls = self.0.caller.call_all(&peers, &CallRequest::Voters(Vec::new()));
-        let deadline = Instant::now() + PROBE_TIMEOUT;
-        while let Ok(Some(result)) = timeout_at(deadline, calls.join_next()).await {
-            if let Ok((peer, Ok(_))) = result {
-                unreachable.remove(&peer.node);
-            }
-        }
-        unreachable
+        self.0.caller.wait_for_first_lookups(&peers).await;
+        let tests = peers.into_iter().map(|peer| {
+            let caller = self.0.caller.clone();
+            async move { (timeout(PROBE_TIMEOUT, caller.test_address(&peer)).await != Ok(true)).then_some(peer.node) }
+        });
+        let unreachable = JoinSet::from_iter(tests).join_all().await;
+        unreachable.into_iter().flatten().collect()
     }
 }

@@ -37,16 +37,34 @@ struct Responses {
     survey: LockSurvey,
     /// The peers that were called, and did not respond.
     failed: BTreeSet<NodeId>,
+    /// Those of them that may be making a change: they respond to pings, have started, and vote. Any other peer has no
+    /// current state to assess a change with, or is cut off, which M12 covers.
+    unchecked: BTreeSet<NodeId>,
 }
 
 /// Waits until no other change conflicts with one of the keyspace `log`.
 pub(crate) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<ChangeLock, RequestError> {
+    acquire_despite(logs, log, None).await
+}
+
+/// Like [`acquire`], but does not wait for the node `untrusted`, which could otherwise block its own revocation.
+pub(crate) async fn acquire_despite(
+    logs: &ClusterLogs,
+    log: &str,
+    untrusted: Option<NodeId>,
+) -> Result<ChangeLock, RequestError> {
     let own = Announcement::new(log, random_u64());
-    let (deadline, mut kept) = (Instant::now() + LOCK_TIMEOUT, None);
+    let (deadline, mut kept, mut unchecked) = (Instant::now() + LOCK_TIMEOUT, None, None);
     while Instant::now() < deadline {
         let guard = kept.take().unwrap_or_else(|| logs.announcements.add(&own));
         let responses = collect(logs, &BTreeSet::new()).await;
+        unchecked = responses
+            .unchecked
+            .iter()
+            .copied()
+            .find(|peer| Some(*peer) != untrusted);
         match own.decide(&responses.announced) {
+            LockDecision::Proceed if unchecked.is_some() => kept = Some(guard),
             LockDecision::Proceed => {
                 info!(keyspace = log, "change lock acquired");
                 logs.announcements.record_acquired(&own);
@@ -57,7 +75,7 @@ pub(crate) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<ChangeLock,
         }
         sleep(RETRY_INTERVAL).await;
     }
-    Err(RequestError::ChangeInProgress)
+    Err(unchecked.map_or(RequestError::ChangeInProgress, RequestError::PeerUnchecked))
 }
 
 /// Locks `default` for an automatic change that was assessed with `view`. Fails if the permits or a keyspace have
@@ -76,7 +94,8 @@ pub(crate) async fn acquire_for(logs: &ClusterLogs, view: &ClusterView) -> Resul
     lock.confirm().await
 }
 
-/// M12: returns whether the lock that was acquired with the responses `before` has been exclusive.
+/// M12: returns whether the lock that was acquired with the responses `before` has been exclusive. A peer that
+/// responded then must respond again. Any other one sees this node's announcement before it acquires a lock.
 async fn confirm(logs: ClusterLogs, own: Announcement, before: Responses) -> bool {
     let is_confirmed = own.is_confirmed(&before.survey, &collect(&logs, &before.failed).await.survey);
     if !is_confirmed {
@@ -109,6 +128,7 @@ async fn collect(logs: &ClusterLogs, failed: &BTreeSet<NodeId>) -> Responses {
         announced: Vec::from_iter(logs.announcements.report().announced),
         survey: LockSurvey::new(),
         failed: awaited.clone(),
+        unchecked: awaited.clone(),
     };
     let mut pings = pin!(logs.caller.find_unresponsive(awaited.clone(), PING_TIMEOUT));
     let mut has_pinged = false;
@@ -124,15 +144,26 @@ async fn collect(logs: &ClusterLogs, failed: &BTreeSet<NodeId>) -> Responses {
                         responses.announced.extend(report.announced);
                         responses.survey.insert(peer, report.history);
                     }
+                    Ok(Err(error)) if error.is_starting() => {
+                        responses.unchecked.remove(&peer);
+                        continue;
+                    }
                     _ => {
                         warn!(%peer, ?response, "cannot check this peer for concurrent changes");
                         continue;
                     }
                 }
                 responses.failed.remove(&peer);
+                responses.unchecked.remove(&peer);
             }
-            silent = &mut pings, if !has_pinged => (awaited, has_pinged) = (&awaited - &silent, true),
+            silent = &mut pings, if !has_pinged => {
+                (awaited, has_pinged) = (&awaited - &silent, true);
+                responses.unchecked = &responses.unchecked - &silent;
+            }
         }
     }
+    // A peer whose call has failed early is asked again, which also shows whether it has stopped.
+    let status = logs.default.status();
+    responses.unchecked.retain(|peer| status.votes(peer.0));
     responses
 }

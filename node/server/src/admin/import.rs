@@ -1,12 +1,12 @@
 //! Imports a backup or a live etcd into a log, in idempotent steps.
 
 use admin_api::import::{ImportInfo, StepResponse};
-use api::probes::ProbeError;
 use bytes::Bytes;
 use engine::capacity::admit_bulk_write;
 use engine::peer_versions::{self, VersionError};
 use engine::requests::RequestError;
 use engine::throttle::RequestCost;
+use status::OutOfService;
 use status::capacity::{CapacityError, LogCapacity};
 use storage::machine::reply::{CommandResult, Reply};
 use storage::machine::{
@@ -28,7 +28,7 @@ pub(crate) enum ImportError {
     NotMigrating,
     #[error("the keyspace has not completed a migration from an etcd. Before the switch, use --abort instead")]
     NotMigrated,
-    #[error("{}", ProbeError::StateIncomplete)]
+    #[error("{}", OutOfService::StateIncomplete)]
     StateIncomplete,
     #[error("this node is installing a snapshot, or is stopping")]
     StateClosed,

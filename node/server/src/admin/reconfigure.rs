@@ -29,6 +29,7 @@ fn to_response(answer: Result<ConfigChange, RequestError>, status: &NodeStatus) 
             failure @ (RequestError::MemberNotReady(_)
             | RequestError::StateIncomplete
             | RequestError::ChangeInProgress
+            | RequestError::PeerUnchecked(_)
             | RequestError::ChangeLockLost),
         ) => ChangeResponse::Refused {
             reason: failure.with_advice(status),

@@ -66,7 +66,11 @@ impl RevocationAdmin {
     async fn execute_once(&self, request: RevocationRequest) -> Result<(), RevocationRequestError> {
         let default = &self.logs.default;
         // Neither the members nor the revocations may change between the check and the proposal.
-        let lock = change_lock::acquire(&self.logs, DEFAULT_KEYSPACE).await?;
+        let untrusted = match request {
+            RevocationRequest::Revoke { node, .. } => Some(node),
+            RevocationRequest::Allow { .. } => None,
+        };
+        let lock = change_lock::acquire_despite(&self.logs, DEFAULT_KEYSPACE, untrusted).await?;
         default.read_barrier(LEADER_TIMEOUT).await?;
         let records = self.logs.state.access().ok_or(RequestError::StateIncomplete)?;
         let Some(command) = plan(request, &records, unix_time().as_secs().cast_signed()) else {

@@ -56,6 +56,7 @@ async fn fetch_from(caller: CallClient, peer: PeerAddress, logs: Vec<(u64, Arc<L
         let request = CallRequest::States(logs.iter().map(|(id, _)| *id).collect());
         let mut reports = match timeout(CALL_TIMEOUT, caller.call(&peer, &request)).await {
             Ok(Ok(CallResponse::States(reports))) => reports,
+            // A missing report counts as no agreement.
             _ => BTreeMap::new(),
         };
         for (id, comparison) in logs {

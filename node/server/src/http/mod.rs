@@ -57,7 +57,7 @@ use std::sync::Arc;
 
 use admin_api::{BACKUP_PATH, FailureBody};
 use api::listen::{self, AcceptedConnection, HttpVersion, Port, RequestRejection};
-use api::probes::{CheckNameParam, ProbeError, ProbeRequest, UrlQuery, live_checks, ready_checks};
+use api::probes::{CheckNameParam, ProbeRequest, UrlQuery, live_checks, ready_checks};
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -305,8 +305,7 @@ async fn health(State(pages): State<Arc<AdminState>>, Query(query): Query<Health
         errors.extend(status.errors());
         errors.extend(status.alarms.iter().map(|alarm| format!("ALARM {alarm}")));
     }
-    errors.extend(status.state_incomplete.then(|| ProbeError::StateIncomplete.to_string()));
-    errors.extend(status.closed_reason().filter(|_| status.is_quarantined()));
+    errors.extend(status.health_errors(serializable));
     match errors.first() {
         None => Json(json!({ "health": "true", "reason": "" })).into_response(),
         Some(reason) => (

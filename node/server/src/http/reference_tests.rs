@@ -109,7 +109,10 @@ fn every_status_field_is_documented() {
             from_slot: 1,
             configuration,
         }],
-        members: vec![MemberStatus::default()],
+        members: vec![MemberStatus {
+            connection_error: Some(status::ConnectionErrorStatus::default()),
+            ..MemberStatus::default()
+        }],
         catching_up: Some(SnapshotTransferStatus::default()),
         backup: Some(BackupStatus::default()),
         goal: Some(GoalStatus {

@@ -91,6 +91,8 @@ pub(crate) enum PermitError {
     DefaultUnavailable(#[from] RequestError),
     #[error("other permits or changes are being requested at the same time")]
     Contended,
+    #[error("{0}")]
+    Lock(RequestError),
     #[error("the leaders have not answered in time")]
     Timeout,
     #[error("the permit was ended right after it was granted")]
@@ -213,7 +215,10 @@ impl MaintenanceManager {
                             .is_some_and(|view| !view.permits.nodes.contains_key(&node)) =>
                 {
                     let acquired = change_lock::acquire(&self.logs, DEFAULT_KEYSPACE).await;
-                    lock = Some(acquired.map_err(|_timeout| PermitError::Contended)?);
+                    lock = Some(acquired.map_err(|error| match error {
+                        RequestError::PeerUnchecked(_) => PermitError::Lock(error),
+                        _ => PermitError::Contended,
+                    })?);
                 }
                 PermitDecision::Grant(change) => {
                     let is_granted = match lock.take() {

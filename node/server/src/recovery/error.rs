@@ -6,7 +6,6 @@ use control::recovery::{RecoveryError, SupersededError};
 use control::system_chooser::MemberFitError;
 use engine::requests::RequestError;
 use quorum::NodeId;
-use transport::PeerCallError;
 
 use crate::calls::CallError;
 use crate::directory::LookupError;
@@ -95,14 +94,4 @@ pub(crate) enum ExecutionError {
     ChangeRefused(String),
     #[error("its configuration is changing")]
     Changing,
-}
-
-impl ExecutionError {
-    /// Returns whether a call was not sent, because its path leads through a node outside the keyspace's placement.
-    pub(super) fn is_forbidden_detour(&self) -> bool {
-        let ExecutionError::Unreachable { cause, .. } = self else {
-            return false;
-        };
-        matches!(&**cause, CallError::Connection(cause) if matches!(**cause, PeerCallError::ForbiddenDetour))
-    }
 }

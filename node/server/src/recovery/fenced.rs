@@ -12,11 +12,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use admin_api::FailureBody;
-use api::listen::{self, AcceptedConnection, Port, PortTls};
-use axum::http::StatusCode;
-use axum::routing::get;
-use axum::{Json, Router};
+use api::listen;
 use base::failure::{FatalError, during};
 use control::recovery::RecoveryRecord;
 use quorum::{Configuration, NodeId};
@@ -25,8 +21,6 @@ use settings::Settings;
 use settings::join::write_atomically;
 use storage::Store;
 use storage::files::optional;
-use tokio::sync::watch;
-use tonic::codegen::Service as _;
 use tracing::{error, warn};
 use transport::Transport;
 
@@ -104,11 +98,9 @@ pub(crate) fn wait_if_fenced(settings: &mut Settings) -> Result<bool, FatalError
         settings.node
     );
     warn!("{reason}");
-    let readmission = with_transport(settings, async |transport| {
-        tokio::select! {
-            error = serve_probes(settings, &reason) => Err(error),
-            readmission = serve_calls(transport, settings.node, &record) => readmission,
-        }
+    let readmission = with_transport(settings, async |transport, waiting| {
+        waiting.report_fenced(reason);
+        serve_calls(transport, settings.node, &record).await
     })?;
     let checked = |proposal| Configuration::new(proposal).map_err(during("invalid request from a peer"));
     (settings.genesis, settings.introduced) = (checked(readmission.genesis)?, Some(checked(readmission.introduced)?));
@@ -154,8 +146,6 @@ fn prepare_empty_store(settings: &Settings, record: &RecoveryRecord) -> io::Resu
 /// Tells callers that this node is fenced, until a survivor readmits it.
 async fn serve_calls(transport: &Transport, me: NodeId, record: &RecoveryRecord) -> Result<Readmission, FatalError> {
     let mut calls = transport.accept_calls();
-    // A transport accepts connections only after its peers have been set.
-    transport.set_peers(&[]);
     while let Some(call) = calls.recv().await {
         // U8: this node does not know which certificates are revoked, so it trusts only the survivors.
         let is_survivor = record.survivors.contains(&call.from.identity.node);
@@ -192,35 +182,4 @@ async fn serve_calls(transport: &Transport, me: NodeId, record: &RecoveryRecord)
         }
     }
     Err(FatalError("the peer port has closed".to_owned()))
-}
-
-/// Keeps the liveness probe passing, and gives `reason` to all other requests on the admin port.
-async fn serve_probes(settings: &Settings, reason: &str) -> FatalError {
-    let bind = || {
-        let listener = listen::bind(settings.listen.http)
-            .map_err(during(format!("cannot listen for HTTP on {}", settings.listen.http)))?;
-        let tls = PortTls::load_optional(settings.http_tls.as_ref(), &["http/1.1"], &settings.data_dir)
-            .map_err(during("http_tls"))?;
-        Ok(Port { tls, ..listener.into() })
-    };
-    let port = match bind() {
-        Ok(port) => port,
-        Err(error) => return error,
-    };
-    let refusal = (
-        StatusCode::SERVICE_UNAVAILABLE,
-        Json(FailureBody::refused(&reason, true)),
-    );
-    let router: Router = Router::new().route("/livez", get("ok\n")).fallback(refusal);
-    let serve = move |connection: AcceptedConnection| {
-        let router = router.clone();
-        listen::http::serve(
-            connection,
-            move |request| router.clone().call(request),
-            std::future::pending(),
-        )
-    };
-    let (_never, stop) = watch::channel(false);
-    listen::accept(port, stop, serve).await;
-    FatalError("the admin port has closed".to_owned())
 }

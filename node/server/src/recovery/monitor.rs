@@ -8,16 +8,17 @@ use std::time::Duration;
 use base::failure::{FatalError, during};
 use control::recovery::{PeerRecordEffect, RecoveryPhase, RecoveryRecord, RejoinProgress};
 use paxos::{Ballot, MemberId, Slot};
-use quorum::{Configuration, Member};
+use quorum::{Configuration, Member, NodeId};
 use settings::Settings;
 use status::NodeStatus;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{error, warn};
-use transport::Transport;
+use transport::{PeerAddress, Transport};
 
 use super::fenced;
-use crate::calls::{CallRequest, CallResponse};
+use crate::calls::{CallClient, CallRequest, CallResponse};
 use crate::cluster_logs::ClusterLogs;
 use crate::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::recovery_state::RecoveryState;
@@ -67,38 +68,53 @@ impl GenerationMonitor {
             .default
             .wait_for_status(|status| status.newest().is_some())
             .await;
+        // A round does not wait for the one before, so that peers that are down cannot delay the fence.
+        let (mut calls, mut pending, mut next_round) = (JoinSet::new(), BTreeSet::new(), Instant::now());
         loop {
             let interval = match changes.borrow_and_update().record() {
                 Some(record) if record.phase == RecoveryPhase::Installing => Duration::ZERO,
                 Some(record) if record.phase == RecoveryPhase::Finished => REJOIN_INTERVAL,
                 _ => Duration::MAX,
             };
+            let is_due = async {
+                sleep_until(next_round).await;
+                let _ = timeout(interval, mismatches.changed()).await;
+            };
             tokio::select! {
-                _ = timeout(interval, mismatches.changed()) => {}
-                _ = changes.changed() => continue,
-            }
-            let caller = &self.logs.caller;
-            let mut calls = caller.call_all(
-                &caller.peers(&self.members()),
-                &CallRequest::Recovery(RecoveryCall::Record),
-            );
-            while let Some(call) = calls.join_next().await {
-                if let Ok((peer, Ok(CallResponse::Recovery(RecoveryReply::Record(Some(record)))))) = call
-                    && record.cluster_id == self.logs.cluster_id.0
-                {
-                    match self.compare(&record).await {
-                        Ok(PeerRecordEffect::Continue) => {}
-                        Ok(PeerRecordEffect::Fenced) => return fenced::enter(&self.settings, *record),
-                        Ok(PeerRecordEffect::Diverged) => error!(
-                            peer = %peer.node,
-                            "split brain: this node and its peer were recovered separately. Choose one side, stop the other, and replace its disks"
-                        ),
-                        Err(error) => warn!(%error, "failed to adopt a peer's recovery, will retry"),
+                () = is_due => {
+                    next_round = Instant::now() + MIN_INTERVAL;
+                    for peer in self.logs.caller.peers(&self.members()) {
+                        if pending.insert(peer.node) {
+                            calls.spawn(fetch_record(self.logs.caller.clone(), peer));
+                        }
                     }
                 }
+                Some(Ok((peer, record))) = calls.join_next() => {
+                    pending.remove(&peer);
+                    if let Some(record) = record && let Err(error) = self.apply(peer, record).await {
+                        return error;
+                    }
+                }
+                _ = changes.changed() => {}
             }
-            sleep(MIN_INTERVAL).await;
         }
+    }
+
+    /// Acts on a peer's record. Fails if this node is fenced, but cannot restart as such.
+    async fn apply(&self, peer: NodeId, record: Box<RecoveryRecord>) -> Result<(), FatalError> {
+        if record.cluster_id != self.logs.cluster_id.0 {
+            return Ok(());
+        }
+        match self.compare(&record).await {
+            Ok(PeerRecordEffect::Continue) => {}
+            Ok(PeerRecordEffect::Fenced) => return Err(fenced::enter(&self.settings, *record)),
+            Ok(PeerRecordEffect::Diverged) => error!(
+                %peer,
+                "split brain: this node and its peer were recovered separately. Choose one side, stop the other, and replace its disks"
+            ),
+            Err(error) => warn!(%error, "failed to adopt a peer's recovery, will retry"),
+        }
+        Ok(())
     }
 
     /// Gives each other region a moment to connect, so that a returning region is fenced before it serves a client.
@@ -109,7 +125,7 @@ impl GenerationMonitor {
             let status = self.logs.default.status();
             let is_reached = |region: &str| {
                 let mut members = status.members.iter().filter(|member| member.region == region);
-                members.any(|member| member.node == status.node || transport.is_connected(quorum::NodeId(member.node)))
+                members.any(|member| member.node == status.node || transport.is_connected(NodeId(member.node)))
             };
             status.newest().is_some() && status.members.iter().all(|member| is_reached(&member.region))
         };
@@ -194,5 +210,13 @@ impl GenerationMonitor {
             .chain(self.settings.introduced.clone())
             .max_by_key(Configuration::epoch);
         newest.map(|newest| newest.members().to_vec()).unwrap_or_default()
+    }
+}
+
+/// Returns a peer's last recovery. A peer that does not respond is called again at its next rejected connection.
+async fn fetch_record(caller: CallClient, peer: PeerAddress) -> (NodeId, Option<Box<RecoveryRecord>>) {
+    match caller.call(&peer, &CallRequest::Recovery(RecoveryCall::Record)).await {
+        Ok(CallResponse::Recovery(RecoveryReply::Record(record))) => (peer.node, record),
+        _ => (peer.node, None),
     }
 }

@@ -1,6 +1,7 @@
 //! R18: finds out whether nodes that were named as lost respond.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,8 +17,9 @@ use crate::recovery_messages::{FenceStatus, RecoveryCall, RecoveryReply};
 /// How long a lost node has to respond. Every recovery waits this long.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The same after an unfinished attempt. Only a new connection then reaches the nodes, and its handshake may lose packets.
-const REPEATED_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same after an unfinished attempt, when only a new connection reaches the nodes, and its handshake may lose
+/// packets. It also applies to host names, whose lookup may be slow, and whose first addresses may be dead.
+const LONG_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl RecoveryService {
     /// Returns the responses of the `lost` nodes. A call reaches every generation, while links exist only within one. A
@@ -26,15 +28,24 @@ impl RecoveryService {
         self: &Arc<Self>,
         lost: BTreeSet<NodeId>,
     ) -> Result<BTreeMap<NodeId, ProbeResponse>, ExecutionError> {
-        let limit = match self.state.record().map(|record| record.phase) {
-            Some(RecoveryPhase::Installing) => REPEATED_PROBE_TIMEOUT,
-            _ => PROBE_TIMEOUT,
+        let (caller, cluster) = (&self.logs.caller, self.cluster()?);
+        let peers = caller.peers(cluster.members().iter().filter(|member| lost.contains(&member.node)));
+        // A slow name server must not make a node look lost.
+        caller.wait_for_first_lookups(&peers).await;
+        let has_names = peers.iter().any(|peer| peer.address.parse::<SocketAddr>().is_err());
+        let is_repeated = self
+            .state
+            .record()
+            .is_some_and(|record| record.phase == RecoveryPhase::Installing);
+        let limit = if has_names || is_repeated {
+            LONG_PROBE_TIMEOUT
+        } else {
+            PROBE_TIMEOUT
         };
         let calls = JoinSet::from_iter(lost.iter().map(|&node| {
             let call = timeout(limit, self.call(node, RecoveryCall::Record));
             async move { (node, call.await.ok()) }
         }));
-        let caller = &self.logs.caller;
         let silent = caller.find_unresponsive(lost, PROBE_TIMEOUT).await;
         let mut responses = BTreeMap::new();
         for (node, reply) in calls.join_all().await {
@@ -68,13 +79,14 @@ impl RecoveryService {
     }
 }
 
+/// A failed handshake is no refusal, because it does not show which node has answered.
 fn is_refusal(error: &ExecutionError) -> bool {
     match error {
         ExecutionError::Peer { .. } | ExecutionError::UnexpectedResponse => true,
         ExecutionError::Unreachable { cause, .. } => match &**cause {
             CallError::Connection(cause) => cause.is_refusal(),
             CallError::Invalid(_) => true,
-            CallError::Credentials(_) | CallError::Timeout => false,
+            CallError::Timeout => false,
         },
         _ => false,
     }

@@ -10,7 +10,7 @@ use control::recovery::{Installation, KeyspaceLabel, NodeReport, ProbeResponse, 
 use paxos::{JournalEntry, Record, Slot, Value};
 use quorum::NodeId;
 use tokio::task::block_in_place;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tracing::warn;
 
 use super::replicas::LocalReplica;
@@ -21,10 +21,6 @@ use crate::recovery_state::RecoveryGuard;
 
 /// How long logs stay sealed if their coordinator sends no record. It exceeds the timeout of the seal's calls.
 const SEAL_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// How long a copy waits for a link to leave a forbidden detour, and how often it tries.
-const DETOUR_TIMEOUT: Duration = Duration::from_secs(20);
-const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The limits of the values in one response. A single value may be larger.
 pub(super) const PAGE_BYTES: usize = 4 << 20;
@@ -177,33 +173,14 @@ impl RecoveryService {
         };
         for mut slots in installation.sources.iter().copied() {
             while slots.from <= slots.to {
-                let values = self.fetch_values(attempt, log, slots).await?;
+                let page = self.call(slots.node, RecoveryCall::Values { attempt, log, slots });
+                let values = decode_values(page.await?).ok_or(ExecutionError::UnexpectedResponse)?;
                 let from = slots.from;
                 slots.from = from.plus(values.len() as u64);
                 write(installation.page_records(attempt, from, values)).await?;
             }
         }
         write(installation.final_records()).await
-    }
-
-    /// Fetches a page from its source. After a restart of either node, their link may briefly take a detour that the
-    /// data of a placed keyspace must not take.
-    async fn fetch_values(
-        self: &Arc<Self>,
-        attempt: u64,
-        log: u64,
-        slots: SlotSource,
-    ) -> Result<Vec<Value>, ExecutionError> {
-        let (call, deadline) = (
-            RecoveryCall::Values { attempt, log, slots },
-            Instant::now() + DETOUR_TIMEOUT,
-        );
-        loop {
-            match self.call(slots.node, call.clone()).await {
-                Err(error) if error.is_forbidden_detour() && Instant::now() < deadline => sleep(RETRY_DELAY).await,
-                reply => return decode_values(reply?).ok_or(ExecutionError::UnexpectedResponse),
-            }
-        }
     }
 
     async fn read_values(&self, attempt: u64, log: u64, slots: SlotSource) -> CallResult {

@@ -17,18 +17,22 @@ use tracing::{info, warn};
 use transport::IncomingCall;
 
 use crate::calls::{CallClient, CallRequest, CallResponse};
+use crate::waiting::WaitingPage;
 
 /// Pause between two rounds of calls.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+const PEER_ADVICE: &str = "start them, and let UDP reach their peer ports";
 
 /// Waits until it is known whether this node has run before, and answers `calls` meanwhile.
 pub(super) async fn has_run_before(
     settings: &Settings,
     caller: &CallClient,
     calls: mpsc::Receiver<IncomingCall>,
+    waiting: &WaitingPage,
 ) -> bool {
     tokio::select! {
-        has_run = poll_until_known(&settings.genesis, settings.node, caller) => has_run,
+        has_run = poll_until_known(&settings.genesis, settings.node, caller, waiting) => has_run,
         never = respond_has_not_run(calls) => match never {},
     }
 }
@@ -45,7 +49,7 @@ async fn respond_has_not_run(mut calls: mpsc::Receiver<IncomingCall>) -> std::co
     std::future::pending().await
 }
 
-async fn poll_until_known(genesis: &Configuration, me: NodeId, caller: &CallClient) -> bool {
+async fn poll_until_known(genesis: &Configuration, me: NodeId, caller: &CallClient, waiting: &WaitingPage) -> bool {
     let peers = caller.peers(genesis.members());
     let mut never = BTreeSet::from([me]);
     let mut reported = Vec::new();
@@ -74,10 +78,12 @@ async fn poll_until_known(genesis: &Configuration, me: NodeId, caller: &CallClie
         }
         reasons.sort();
         if reasons != reported {
-            warn!(
-                missing = reasons.join("; "),
-                "waiting to bootstrap until a quorum of the initial members confirms that this node has never run: start them"
+            let (awaited, missing) = (
+                "waiting to bootstrap until a quorum of the initial members confirms that this node has never run",
+                reasons.join("; "),
             );
+            warn!(missing, "{awaited}: {PEER_ADVICE}");
+            waiting.report(format!("{awaited}: {PEER_ADVICE}. Missing: {missing}"));
             reported = reasons;
         }
         sleep(RETRY_INTERVAL).await;

@@ -19,8 +19,9 @@ use super::{bootstrap, promotion, used_document};
 use crate::calls::{CallClient, CallRequest, CallResponse, JoinGrant};
 use crate::group::disk::directory_status;
 use crate::group::options::identity;
-use crate::options;
 use crate::peer_port::with_transport;
+use crate::waiting::WaitingPage;
+use crate::{StartOptions, options};
 
 /// How long the node tries to join before it exits. Its supervisor then shows the error, and restarts it with the
 /// current settings.
@@ -36,7 +37,7 @@ enum AdmissionError {
     Refused(String),
     #[error(
         "{}If this is an initial member of a new cluster, start it with --bootstrap. Otherwise start it again, or admit it by hand. {}",
-        String::from_iter(.reasons.iter().map(|(node, reason)| format!("node {node}: {reason}. "))),
+        list_reasons(.reasons),
         rejoin_instructions(*.me)
     )]
     Timeout {
@@ -44,6 +45,10 @@ enum AdmissionError {
         /// The last response or error of each peer.
         reasons: BTreeMap<NodeId, String>,
     },
+}
+
+fn list_reasons(reasons: &BTreeMap<NodeId, String>) -> String {
+    String::from_iter(reasons.iter().map(|(node, reason)| format!("node {node}: {reason}. ")))
 }
 
 /// The reason why the data directory cannot be created. This is checked before joining, so that the cluster does not
@@ -59,16 +64,17 @@ enum DirectoryError {
 }
 
 /// If the disk is empty and self-join is enabled, gets an identity from the cluster and creates the data directory.
-/// `may_bootstrap` tells whether the node may start as an initial member. Returns the new value of that flag, which is
-/// false after a self-join. A join document takes precedence, and is checked with the peers.
-pub(crate) fn join_if_empty(settings: &mut Settings, may_bootstrap: bool) -> Result<bool, FatalError> {
+/// Returns the new value of [`StartOptions::bootstrap`], which is false after a self-join. A join document takes
+/// precedence, and is checked with the peers.
+pub(crate) fn join_if_empty(settings: &mut Settings, start: &StartOptions) -> Result<bool, FatalError> {
+    let may_bootstrap = start.bootstrap;
     let is_empty = matches!(
         directory_status(&settings.data_dir)?,
         DirectoryStatus::Nothing | DirectoryStatus::HalfMade
     );
     if is_empty && let Some(document) = &settings.join_document {
-        with_transport(settings, async |transport| {
-            used_document::check(settings, transport, document).await
+        with_transport(settings, async |transport, waiting| {
+            used_document::check(settings, transport, waiting, document, start.trust_join_document).await
         })?;
         return Ok(may_bootstrap);
     }
@@ -82,8 +88,8 @@ pub(crate) fn join_if_empty(settings: &mut Settings, may_bootstrap: bool) -> Res
         return Ok(may_bootstrap);
     }
     check_writable(&settings.data_dir).map_err(during("cannot create the data directory"))?;
-    let admission = with_transport(settings, async |transport| {
-        join_or_bootstrap(settings, transport, self_join.newcomer, may_bootstrap).await
+    let admission = with_transport(settings, async |transport, waiting| {
+        join_or_bootstrap(settings, transport, waiting, self_join.newcomer, may_bootstrap).await
     });
     let Some(admission) = admission? else { return Ok(true) };
     let checked = |proposal| Configuration::new(proposal).map_err(during("invalid response from a peer"));
@@ -99,21 +105,20 @@ pub(crate) fn join_if_empty(settings: &mut Settings, may_bootstrap: bool) -> Res
 async fn join_or_bootstrap(
     settings: &Settings,
     transport: &Transport,
+    waiting: &WaitingPage,
     newcomer: Option<Member>,
     may_bootstrap: bool,
 ) -> Result<Option<JoinGrant>, FatalError> {
     let (caller, initial) = (CallClient::new(settings, transport.clone()), settings.member().cloned());
     if initial.is_some() && may_bootstrap {
         let calls = transport.accept_calls();
-        // A transport accepts connections only after its peers have been set, so set an empty list.
-        transport.set_peers(&[]);
-        if !bootstrap::has_run_before(settings, &caller, calls).await {
+        if !bootstrap::has_run_before(settings, &caller, calls, waiting).await {
             return Ok(None);
         }
     }
     let me = initial.or(newcomer).expect("a node is an initial member or a new one");
     info!(node = %me.node, "data directory is empty, requesting a new identity from peers");
-    let admission = request_admission(&caller, &settings.genesis, me).await;
+    let admission = request_admission(&caller, &settings.genesis, me, waiting).await;
     admission.map(Some).map_err(during(format!(
         "there is no data in {}, and the cluster does not admit this node",
         settings.data_dir.display()
@@ -158,6 +163,7 @@ async fn request_admission(
     caller: &CallClient,
     genesis: &Configuration,
     me: Member,
+    waiting: &WaitingPage,
 ) -> Result<JoinGrant, AdmissionError> {
     let (begun, node, peers) = (Instant::now(), me.node, caller.peers(genesis.members()));
     let question = CallRequest::Admit(me);
@@ -180,6 +186,10 @@ async fn request_admission(
             };
             if reasons.insert(peer.node, reason.clone()).as_ref() != Some(&reason) {
                 warn!(peer = %peer.node, %reason, "self-join not admitted yet, retrying");
+                waiting.report(format!(
+                    "waiting to join with an empty disk. {}",
+                    list_reasons(&reasons)
+                ));
             }
         }
         sleep(RETRY_INTERVAL).await;

@@ -20,7 +20,7 @@
 //! * [`bootstrap`]: whether an initial member with an empty disk has run before
 //! * [`join_handler`]: the node that handles the request
 //! * [`promotion`]: a new member becomes a voter
-//! * [`used_document`]: whether a join document has been used before, also without self-join
+//! * [`used_document`]: whether a join document has been used before (A14), also without self-join
 
 mod audit;
 mod bootstrap;

@@ -16,6 +16,7 @@ use status::NodeStatus;
 use storage::machine::{Keyspace, Keyspaces, PlacementBackup};
 use tokio::task::block_in_place;
 use tokio::time::{Instant, timeout, timeout_at};
+use transport::wire::SERVING_REPORTS_SINCE;
 
 use crate::calls::{CallRequest, CallResponse, ServingQuery};
 use crate::cluster_logs::ClusterLogs;
@@ -27,6 +28,15 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a node may take to list a bucket for its report.
 const BUCKET_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Why a keyspace must not move.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MoveCheckError {
+    #[error(transparent)]
+    Unfit(#[from] ServingError),
+    #[error("{0} is connected, but has not reported whether it can serve the keyspace and continue its backup")]
+    NoReport(String),
+}
 
 /// The parts of a node that determine how it serves a keyspace.
 pub(crate) struct ServingCheck {
@@ -142,7 +152,7 @@ impl ServingCheck {
         present: &Configuration,
         planned: &Configuration,
         backup: &PlacementBackup,
-    ) -> Result<(), ServingError> {
+    ) -> Result<(), MoveCheckError> {
         let nodes = |configuration: &Configuration| -> BTreeSet<NodeId> {
             configuration.members().iter().map(|member| member.node).collect()
         };
@@ -155,13 +165,23 @@ impl ServingCheck {
         };
         let members = by_node(present.members().iter().chain(planned.members()).cloned());
         let reports = self.collect_reports(&query, members).await;
+        // A new member that is down is a risk in the move's assessment, and releases before 0.4 send no reports.
+        let status = self.logs.default.status();
+        let is_silent = |member: &&Member| {
+            let version = status.member(member.node.0).and_then(|known| known.wire_version);
+            let is_new = present.member(member.node).is_none();
+            is_new && version >= Some(SERVING_REPORTS_SINCE) && !reports.contains_key(&member.node)
+        };
+        if let Some(member) = planned.members().iter().find(is_silent) {
+            return Err(MoveCheckError::NoReport(member.name.clone()));
+        }
         let [present, planned] = [present, planned].map(|configuration| {
             Vec::from_iter(configuration.members().iter().map(|member| MoveMember {
                 name: &member.name,
                 report: reports.get(&member.node).and_then(|theirs| theirs.get(&row.number)),
             }))
         });
-        check_move(&row.name, &present, &planned)
+        Ok(check_move(&row.name, &present, &planned)?)
     }
 }
 

@@ -42,7 +42,7 @@ async fn an_empty_disk_waits_for_unresponsive_peers_and_serves_no_data() {
     cluster.members[2].start(true);
     let third = &cluster.members[2];
     eventually(&cluster, "a round of calls without an answer", async || {
-        third.data().exists() || third.read_log().contains("node 2: it does not answer")
+        third.data().exists() || third.read_log().contains("no UDP answer")
     })
     .await;
     assert!(!third.data().exists(), "it has bootstrapped again");
@@ -53,6 +53,13 @@ async fn an_empty_disk_waits_for_unresponsive_peers_and_serves_no_data() {
     run_ok(&cluster, &["member", "replace", "n3", "--out=n3.join.toml"]).await;
     signal_first_two(&cluster, Signal::STOP);
     cluster.members[2].join("n3.join.toml");
+    let status = ["status", &format!("--endpoints=127.0.0.1:{}", cluster.members[2].http)];
+    let text = run_until(&cluster, &status, "confirm that the join document is unused").await;
+    assert!(text.contains("no UDP answer"), "{text}");
+    assert!(!cluster.members[2].data().exists(), "it has used the document");
+    cluster.members[2].kill();
+    cluster.members[2].arguments.push("--trust-join-document".to_owned());
+    cluster.members[2].start(false);
     let third = &cluster.members[2];
     eventually(&cluster, "its start", async || status_in(third, "").await.recovered).await;
     let ready = third.get("/readyz").await.expect("it runs");

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use transport::frames::{Frame, FrameScope};
 use transport::wire::DETOURS_SINCE;
-use transport::{DetourMode, LinkState, RevokedNodes, call};
+use transport::{DetourMode, LinkState, RevokedNodes};
 
 use super::*;
 
@@ -16,7 +16,6 @@ const DROPPED: &str = "synod_peer_dropped_frames_total";
 
 /// Nodes 1 and 2, whose link the tests cut, and their possible forwarders. Node 4 is far away from all others.
 struct Mesh {
-    ca: TestCa,
     relay: Relay,
     nodes: BTreeMap<u64, TestNode>,
     /// For each node, its peers and their ports at the relay.
@@ -48,12 +47,7 @@ impl Mesh {
             peers.insert(from, Vec::from_iter((1..=size).filter(|to| *to != from).map(link)));
             node.set_peers(&peers[&from]);
         }
-        Mesh {
-            ca,
-            relay,
-            nodes,
-            peers,
-        }
+        Mesh { relay, nodes, peers }
     }
 
     fn transport(&self, node: u64) -> &Transport {
@@ -134,14 +128,14 @@ async fn frames_and_calls_take_a_detour_and_every_node_knows_it() {
         assert_eq!(call.from.identity.node, NodeId(1));
         call.response.send(call.request).expect("the caller waits");
     });
-    let (credentials, to) = (mesh.ca.credentials(&identity(1)), peer(2, mesh.peers[&1][0].1));
-    let refused =
-        transport::call_within(FrameScope::Log(u64::MAX), mesh.transport(1), &credentials, &to, b"data").await;
+    let to = peer(2, mesh.peers[&1][0].1);
+    let placed = CallPath::Any(FrameScope::Log(u64::MAX));
+    let refused = mesh.transport(1).call(&to, placed, b"data").await;
     assert!(
         matches!(refused, Err(transport::PeerCallError::ForbiddenDetour)),
         "{refused:?}"
     );
-    let response = call(mesh.transport(1), &credentials, &to, b"echo").await;
+    let response = mesh.transport(1).call(&to, ANY_PATH, b"echo").await;
     assert_eq!(response.expect("a response"), b"echo");
 }
 

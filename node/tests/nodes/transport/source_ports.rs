@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 
 use tokio::net::UdpSocket;
-use transport::call;
 
 use super::*;
 
@@ -51,12 +50,8 @@ async fn dial_through(ca: &TestCa, mut admits: impl FnMut(bool) -> bool + Send +
 async fn connections_and_calls_leave_a_dead_flow() {
     let ca = TestCa::create(CLUSTER);
     let (one, two, filter) = dial_through(&ca, |is_peer_port| !is_peer_port).await;
-    let mut calls = two.transport.accept_calls();
-    tokio::spawn(async move {
-        let call = calls.recv().await.expect("a call");
-        call.response.send(call.request).expect("the caller waits");
-    });
-    let response = call(&one.transport, &ca.credentials(&identity(1)), &peer(2, filter), b"echo").await;
+    two.echo_calls();
+    let response = one.transport.call(&peer(2, filter), ANY_PATH, b"echo").await;
     assert_eq!(response.expect("a response"), b"echo");
 }
 

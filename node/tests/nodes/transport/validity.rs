@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use transport::{PeerCallError, RevokedNodes, call, rejection::PeerRejection};
+use transport::{PeerCallError, RevokedNodes, rejection::PeerRejection};
 
 use super::*;
 use crate::support::certificates::{issue_for_seconds, issue_intermediate};
@@ -84,7 +84,7 @@ async fn a_revocation_ends_connections_and_calls_but_spares_a_newer_certificate(
     }));
     await_links(&nodes, false).await;
     one.wait_for_count(REJECTIONS, "revoked").await;
-    let called = call(&one.transport, &ca.credentials(&identity(1)), &peer(2, two.port()), b"").await;
+    let called = one.transport.call(&peer(2, two.port()), ANY_PATH, b"").await;
     assert!(
         matches!(called, Err(PeerCallError::Rejected(PeerRejection::Revoked(NodeId(2))))),
         "{called:?}"

@@ -18,9 +18,9 @@ use crate::support::{Cluster, Member};
 async fn call_leader(cluster: &Cluster, request: &Value) -> String {
     let [ca, certificate, key] =
         ["ca.pem", "node-2.pem", "node-2.key"].map(|name| cluster.directory.path().join("certs").join(name));
-    let load = || Credentials::load(&ca, &certificate, &key).expect("certificates");
+    let credentials = Credentials::load(&ca, &certificate, &key).expect("certificates");
     let identity = Identity::new("test", NodeId(2), "region-2").expect("valid");
-    let settings = TransportSettings::new(([127, 0, 0, 1], 0).into(), identity, 1, 1, load(), Vec::new());
+    let settings = TransportSettings::new(([127, 0, 0, 1], 0).into(), identity, 1, 1, credentials, Vec::new());
     let (frames, _receiver) = tokio::sync::mpsc::channel::<InboundFrames>(1);
     let transport = Transport::bind(settings, frames, &prometheus::Registry::new())
         .await
@@ -30,9 +30,9 @@ async fn call_leader(cluster: &Cluster, request: &Value) -> String {
         address: format!("127.0.0.1:{}", cluster.members[LEADER].peers),
     };
     let call = async || {
-        transport::call(&transport, &load(), &leader, request.to_string().as_bytes())
-            .await
-            .ok()
+        let request = request.to_string();
+        let response = transport.call(&leader, transport::CallPath::GivenAddress, request.as_bytes());
+        response.await.ok()
     };
     String::from_utf8(cluster.until("the leader responds", call).await).expect("JSON")
 }

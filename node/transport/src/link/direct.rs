@@ -3,18 +3,17 @@
 //! Routers spread traffic over parallel links (ECMP) by a hash of addresses and ports. If one such link is broken, it
 //! drops every dial from the peer port, while most other source ports work.
 
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use quinn::Endpoint;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
-use super::dial::DialError;
 use super::{MAX_DIAL_TIMEOUT, OutboundConnection, PeerLink, liveness};
 use crate::LinkState;
 use crate::backoff::Backoff;
 use crate::detour::choice::HoldDown;
+use crate::dialer::{Dial, DialError, DialFailure, Fallbacks, Route};
 use crate::handle::SharedState;
 use crate::quic::{self, CLOSE_REPLACED, PacketOrdering};
 
@@ -37,12 +36,8 @@ pub(super) struct DirectDialer<'a> {
     backoff: Backoff,
     /// The delay before the next dial.
     pause: Duration,
-    /// The number of dials since the last stable connection.
-    attempts: u32,
     /// The number of unanswered dials in a row.
     timeouts: u32,
-    /// The address at which the peer accepted the last dial.
-    reached: Option<SocketAddr>,
     /// Whether the last connection saw packet reordering.
     order: PacketOrdering,
     hold_down: HoldDown,
@@ -55,9 +50,7 @@ impl<'a> DirectDialer<'a> {
             shared,
             backoff: Backoff::new(shared.settings.backoff_min, shared.settings.backoff_max),
             pause: Duration::ZERO,
-            attempts: 0,
             timeouts: 0,
-            reached: None,
             order: PacketOrdering::InOrder,
             hold_down: HoldDown::default(),
         }
@@ -68,7 +61,6 @@ impl<'a> DirectDialer<'a> {
         self.order = PacketOrdering::observed_by(outbound.connection.congestion_state());
         if lasted >= STABLE_CONNECTION_TIME {
             self.backoff.reset();
-            self.attempts = 0;
         }
         self.pause = self.backoff.next();
     }
@@ -119,22 +111,15 @@ impl<'a> DirectDialer<'a> {
                 result = self.dial(other_port.clone()) => Some(result),
                 () = is_stale, if self.timeouts > 0 && other_port.is_none() => None,
             };
-            self.attempts += 1;
-            *link.rejection() = match &result {
-                Some(Err(DialError::Rejected(rejection))) => Some(rejection.clone()),
-                _ => None,
-            };
-            self.timeouts = match result {
-                Some(Err(DialError::Timeout)) => self.timeouts.saturating_add(1),
+            self.timeouts = match &result {
+                Some(Err(failure)) if failure.has_timed_out => self.timeouts.saturating_add(1),
                 _ => 0,
             };
+            *link.dial_failure() = result.as_ref().and_then(|result| result.as_ref().err().cloned());
             match result {
-                Some(Ok(outbound)) => {
-                    self.reached = Some(outbound.connection.remote_address());
-                    return outbound;
-                }
-                Some(Err(error)) => {
-                    link.report_dial_error(shared, &error);
+                Some(Ok(outbound)) => return outbound,
+                Some(Err(failure)) => {
+                    link.report_dial_failure(shared, &failure);
                     self.pause = self.backoff.next();
                 }
                 None => {}
@@ -144,27 +129,52 @@ impl<'a> DirectDialer<'a> {
 
     /// Dials from the peer port. It is tried even if `other_port` has just reached the peer, because the peer may only
     /// now have started, and it can dial back only to the peer port.
-    async fn dial(&self, other_port: Option<(Endpoint, SocketAddr)>) -> Result<OutboundConnection, DialError> {
+    async fn dial(&self, other_port: Option<Route>) -> Result<OutboundConnection, DialFailure> {
         let (link, shared) = (self.link, self.shared);
-        let peer_port = shared.endpoint().ok_or(quinn::ConnectError::EndpointStopping)?;
-        let Some((other_port, address)) = other_port else {
-            let address = link.address(shared, self.reached, self.attempts).await?;
+        let stopping = || self.failure(quinn::ConnectError::EndpointStopping.into());
+        let peer_port = shared.endpoint().ok_or_else(stopping)?;
+        let Some(other_port) = other_port else {
             let limit = (DIAL_TIMEOUT + self.backoff.failures * (DIAL_TIMEOUT / 4)).min(MAX_DIAL_TIMEOUT);
-            return link.connect(shared, peer_port, address, self.order, limit).await;
+            return self.dial_from(peer_port, limit, true).await;
         };
-        match link.connect(shared, peer_port, address, self.order, DIAL_TIMEOUT).await {
-            Err(DialError::Timeout) => {
-                warn!(peer = link.node.0, %address, "peer does not answer the peer port, dialling from another source port");
-                link.connect(shared, other_port, address, self.order, DIAL_TIMEOUT)
-                    .await
-            }
-            result => result,
+        let result = self.dial_from(peer_port, DIAL_TIMEOUT, false).await;
+        if !result.as_ref().is_err_and(|failure| failure.has_timed_out) {
+            return result;
         }
+        let address = other_port.address;
+        warn!(peer = link.node.0, %address, "peer does not answer the peer port, dialling from another source port");
+        match timeout(DIAL_TIMEOUT, link.connect(shared, other_port, self.order)).await {
+            Ok(connected) => connected.map_err(|error| self.failure(error)),
+            Err(_elapsed) => result,
+        }
+    }
+
+    async fn dial_from(
+        &self,
+        endpoint: Endpoint,
+        timeout: Duration,
+        probes_path: bool,
+    ) -> Result<OutboundConnection, DialFailure> {
+        let (link, shared, address) = (self.link, self.shared, self.link.configured_address());
+        let dial = Dial {
+            shared,
+            node: link.node,
+            address: address.as_deref(),
+            fallbacks: Fallbacks::Known,
+            endpoint,
+            timeout,
+            probes_path,
+        };
+        dial.run(|| None, |route| link.connect(shared, route, self.order)).await
+    }
+
+    fn failure(&self, error: DialError) -> DialFailure {
+        DialFailure::new(self.link.configured_address().as_deref(), None, error)
     }
 
     /// Waits for `pause`. After unanswered dials, uses that time to test a new source port, and returns it at once if it
     /// reaches the peer.
-    async fn test_other_port_during(&self, pause: Duration) -> Option<(Endpoint, SocketAddr)> {
+    async fn test_other_port_during(&self, pause: Duration) -> Option<Route> {
         let pause = sleep(pause);
         if self.timeouts >= TIMEOUTS_BEFORE_OTHER_PORT {
             match self.test_other_port().await {
@@ -178,14 +188,11 @@ impl<'a> DirectDialer<'a> {
         None
     }
 
-    async fn test_other_port(&self) -> Result<(Endpoint, SocketAddr), DialError> {
-        let (link, shared) = (self.link, self.shared);
-        let address = link.address(shared, self.reached, self.attempts).await?;
-        let endpoint = quic::dial_only_endpoint(shared.local_address).map_err(DialError::Socket)?;
-        let test = link
-            .connect(shared, endpoint, address, self.order, PORT_TEST_TIMEOUT)
-            .await?;
+    async fn test_other_port(&self) -> Result<Route, DialFailure> {
+        let endpoint = quic::dial_only_endpoint(self.shared.local_address);
+        let endpoint = endpoint.map_err(|error| self.failure(DialError::Socket(error.into())))?;
+        let test = self.dial_from(endpoint, PORT_TEST_TIMEOUT, false).await?;
         test.connection.close(CLOSE_REPLACED, b"the source port works");
-        Ok((test.endpoint, address))
+        Ok(test.route())
     }
 }

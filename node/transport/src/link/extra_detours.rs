@@ -11,11 +11,11 @@ use quorum::NodeId;
 use tokio::time::sleep;
 use tracing::{debug, info};
 
-use super::dial::DialError;
 use super::rerouting::{FAILURE_LIFETIME, Failures};
 use super::{OutboundConnection, PeerLink, liveness};
 use crate::LinkState;
 use crate::detour::choice::{Candidate, choose};
+use crate::dialer::{DialError, Route};
 use crate::frames::FrameScope;
 use crate::handle::SharedState;
 use crate::quic::CLOSE_REPLACED;
@@ -32,6 +32,11 @@ impl PeerLink {
         let permits = |forwarder| self.residency.permits(scope, forwarder);
         let (_, extra) = extras.iter().find(|(forwarder, _)| permits(**forwarder))?;
         (!permits(self.forwarder()?)).then(|| extra.clone())
+    }
+
+    /// Returns the route of the extra detour for this scope.
+    pub(crate) fn extra_route(&self, scope: FrameScope) -> Option<Route> {
+        self.find_extra_detour(scope)?.route()
     }
 
     /// Keeps a detour open for every log that has a permitted forwarder. Never returns.
@@ -101,6 +106,7 @@ impl PeerLink {
         match opened.await {
             Ok((outbound, streams)) => {
                 let _writers = extra.start_writers(&outbound, streams, None);
+                *extra.outbound() = Some(outbound.clone());
                 let extras = || self.extra_detours.write().unwrap_or_else(PoisonError::into_inner);
                 extras().insert(forwarder, extra.clone());
                 self.record_reconnection();

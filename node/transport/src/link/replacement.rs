@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{DirectDialer, FLUSH_TIMEOUT, MAX_DIAL_TIMEOUT, OutboundConnection, PeerLink};
+use crate::dialer::{DialError, DialFailure, PathFault};
 use crate::handle::SharedState;
 use crate::quic::CLOSE_REPLACED;
 
@@ -28,14 +29,14 @@ impl PeerLink {
             loop {
                 sleep(CHECK_INTERVAL).await;
                 if self.is_outdated(shared, current) {
-                    let (endpoint, address) = (current.endpoint.clone(), connection.remote_address());
-                    match self
-                        .connect(shared, endpoint, address, current.order, MAX_DIAL_TIMEOUT)
-                        .await
-                    {
-                        Ok(next) => return next,
-                        Err(error) => self.report_dial_error(shared, &error),
-                    }
+                    let connecting = self.connect(shared, current.route(), current.order);
+                    let error = match timeout(MAX_DIAL_TIMEOUT, connecting).await {
+                        Ok(Ok(next)) => return next,
+                        Ok(Err(error)) => error,
+                        Err(_elapsed) => DialError::Unanswered(PathFault::NoAnswer),
+                    };
+                    let failure = DialFailure::new(self.configured_address().as_deref(), None, error);
+                    self.report_dial_failure(shared, &failure);
                 }
             }
         };

@@ -5,16 +5,16 @@ use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use quorum::NodeId;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-use super::dial::DialError;
 use super::liveness::ack_marker;
 use super::{MAX_DIAL_TIMEOUT, OutboundConnection, PeerLink};
 use crate::LinkState;
 use crate::detour::choice::{Candidate, choose, predict_round_trip};
 use crate::detour::links::own_report;
 use crate::detour::socket::DetourAddress;
+use crate::dialer::{DialError, PathFault, Route};
 use crate::handle::SharedState;
 use crate::quic::PacketOrdering;
 
@@ -135,14 +135,12 @@ impl PeerLink {
             forwarder: chosen.forwarder,
             peer: self.node,
         };
-        // A busy forwarder is far slower than its round trips predict, and the reports reveal a failed one sooner.
-        self.connect(
-            shared,
+        let route = Route {
             endpoint,
-            address.encode(),
-            PacketOrdering::InOrder,
-            MAX_DIAL_TIMEOUT,
-        )
-        .await
+            address: address.encode(),
+        };
+        // A busy forwarder is far slower than its round trips predict, and the reports reveal a failed one sooner.
+        let connected = timeout(MAX_DIAL_TIMEOUT, self.connect(shared, route, PacketOrdering::InOrder)).await;
+        connected.unwrap_or(Err(DialError::Unanswered(PathFault::NoAnswer)))
     }
 }

@@ -32,7 +32,7 @@ pub(crate) use body::use_encoded_body;
 pub use dispatcher::{WatchDispatcher, WatchHandle, WatchIntervals};
 use proto::etcdserverpb::WatchRequest;
 use proto::etcdserverpb::watch_server::Watch;
-use status::NodeStatus;
+use status::{NodeStatus, OutOfService};
 
 use super::auth::WatchAuth;
 use super::open_stream::needs_leader;
@@ -80,7 +80,7 @@ impl Api {
     /// Closes streams when necessary:
     ///
     /// - all watches when `stop` becomes true;
-    /// - all streams when this node is removed or revoked, or its migration is rolled back, because its state becomes stale;
+    /// - all streams when this replica is out of service, and its state becomes stale;
     /// - streams that require a leader when there has been no leader with a quorum for too long.
     pub(crate) async fn supervise_streams(self, stop: watch::Receiver<bool>) {
         let Some(watches) = &self.watches else { return };
@@ -126,11 +126,11 @@ impl Api {
 }
 
 fn is_out_of_service(status: &NodeStatus) -> bool {
-    status.handed_back || status.revoked || status.is_quarantined()
+    status.out_of_service().any(OutOfService::closes_streams)
 }
 
 fn serves_streams(status: &NodeStatus) -> bool {
-    status.has_healthy_leader() && status.may_stop.is_none() && !is_out_of_service(status)
+    status.has_healthy_leader() && !is_out_of_service(status)
 }
 
 /// Converts the reason why a stream was closed to etcd's error.

@@ -17,6 +17,7 @@ use transport::wire::PLACEMENT_SINCE;
 use super::home::check_home;
 use super::move_plan::MovePlanner;
 use super::{KeyspaceAdmin, KeyspaceError, catalogue_entry};
+use crate::serving_check::MoveCheckError;
 
 /// The fields of [`KeyspaceRequest::Place`](admin_api::keyspaces::KeyspaceRequest::Place).
 pub(super) struct PlaceRequest {
@@ -64,7 +65,10 @@ impl KeyspaceAdmin {
         let planned = planner.choose_system(&mut rule, request.system.as_deref())?;
         if let Some(serving_check) = &self.catalogue.serving_check {
             let checked = serving_check.check_move(row, &present, &planned, &rule.backup).await;
-            checked.map_err(KeyspaceError::permanent)?;
+            checked.map_err(|error| match error {
+                MoveCheckError::Unfit(_) => KeyspaceError::permanent(error),
+                MoveCheckError::NoReport(_) => KeyspaceError::temporary(error),
+            })?;
         }
         let change = Change::Place {
             log: name.to_owned(),

@@ -111,6 +111,7 @@ impl Replica for NodeReplica {
         ClockReading::now()
     }
 
+    // The archive must not stop for silent members, so their clocks are left out. The next check asks them again.
     fn read_member_clocks(&self) -> BoxFuture<'_, Vec<ClockSample>> {
         let peers = self.connected_peers(CLOCK_SINCE);
         Box::pin(async move {

@@ -16,6 +16,8 @@ use status::{NodeStatus, RequestSummary};
 
 /// How long the responses are cached.
 const CACHE_TTL: Duration = Duration::from_secs(1);
+/// How long the response of a peer without a connection is shown.
+const DISCONNECTED_MAX_AGE: Duration = Duration::from_secs(10);
 /// The timeout for one status request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay before searching again for an admin port that was not found.
@@ -64,6 +66,9 @@ pub(super) struct PeerStatusCache {
     alone: bool,
     places: AdminAddresses,
     answers: Arc<tokio::sync::Mutex<Option<(Instant, PeerStatuses)>>>,
+    /// The addresses of the peers without a connection. The lock is held while they are asked.
+    disconnected_places: Arc<tokio::sync::Mutex<AdminAddresses>>,
+    disconnected_answers: Arc<Mutex<Option<(Instant, PeerStatuses)>>>,
 }
 
 impl PeerStatusCache {
@@ -72,7 +77,29 @@ impl PeerStatusCache {
             alone,
             places: AdminAddresses::default(),
             answers: Arc::default(),
+            disconnected_places: Arc::default(),
+            disconnected_answers: Arc::default(),
         }
+    }
+
+    /// Returns the last known status of the peers that run although they are not connected. Most such peers are down,
+    /// so they are asked in the background. Returns `None` until that has finished.
+    pub(super) fn get_disconnected(&self, own: &Arc<NodeStatus>, endpoint: String) -> Option<PeerStatuses> {
+        if self.alone {
+            return Some(PeerStatuses::default());
+        }
+        let answers = self.disconnected_answers.clone();
+        let known = answers.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let is_due = known.as_ref().is_none_or(|(at, _)| at.elapsed() >= CACHE_TTL);
+        if is_due && let Ok(places) = self.disconnected_places.clone().try_lock_owned() {
+            let own = own.clone();
+            tokio::task::spawn_blocking(move || {
+                let pages = fetch_all(&own, &endpoint, &places, false).into();
+                *answers.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), pages));
+            });
+        }
+        let recent = known.filter(|(at, _)| at.elapsed() < DISCONNECTED_MAX_AGE);
+        recent.map(|(_, pages)| pages)
     }
 
     /// Returns the status of all connected peers. `endpoint` is the address of this node's admin port.
@@ -89,7 +116,7 @@ impl PeerStatusCache {
         let (own, places) = (own.clone(), self.places.clone());
         // Spawn a task that continues if the client disconnects, so that the next client need not start over.
         let asked = tokio::spawn(async move {
-            let asked = tokio::task::spawn_blocking(move || fetch_all(&own, &endpoint, &places)).await;
+            let asked = tokio::task::spawn_blocking(move || fetch_all(&own, &endpoint, &places, true)).await;
             let asked = PeerStatuses::new(asked.unwrap_or_default());
             *answers = Some((Instant::now(), asked.clone()));
             asked
@@ -98,7 +125,8 @@ impl PeerStatusCache {
     }
 }
 
-fn fetch_all(own: &NodeStatus, endpoint: &str, places: &AdminAddresses) -> Vec<PeerStatus> {
+/// Asks the peers that are `connected`, or those that are not.
+fn fetch_all(own: &NodeStatus, endpoint: &str, places: &AdminAddresses, connected: bool) -> Vec<PeerStatus> {
     let Some(newest) = own.newest() else { return Vec::new() };
     let members = &newest.configuration.members;
     let Some(me) = members.iter().find(|member| member.node.0 == own.node) else {
@@ -106,7 +134,7 @@ fn fetch_all(own: &NodeStatus, endpoint: &str, places: &AdminAddresses) -> Vec<P
     };
     let reached = |member: &&Member| {
         let known = own.member(member.node.0);
-        member.node != me.node && known.is_some_and(|known| known.connected)
+        member.node != me.node && known.is_some_and(|known| known.connected == connected)
     };
     std::thread::scope(|scope| {
         let asked = members.iter().filter(reached).map(|member| {
@@ -241,7 +269,7 @@ mod tests {
         };
         let known = AdminAddress::At(format!("127.0.0.1:{old}"), 0);
         let places = AdminAddresses::new(Mutex::new(BTreeMap::from([(NodeId(2), known)])));
-        let ask = || fetch_all(&own, "127.0.0.1:11", &places);
+        let ask = || fetch_all(&own, "127.0.0.1:11", &places, true);
         for _ in 0..MAX_FAILURES {
             assert!(ask().is_empty());
         }

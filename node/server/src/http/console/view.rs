@@ -8,13 +8,14 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
+use client::survey::connections::{correct_verdict, describe_errors};
 use control::verdict::Verdict;
 use engine::metrics::LastCommit;
 use quorum::local_reads::LocalReadModel;
 use quorum::{Member, NodeId, Role as Part};
 use serde::Serialize;
 use serde_json::Value;
-use status::{DiskStatus, LatencyQuantiles, MemoryStatus, NodeStatus, Role, SnapshotTransferStatus};
+use status::{DiskStatus, LatencyQuantiles, MemoryStatus, NodeStatus, Role, SnapshotTransferStatus, suggests_recovery};
 
 use super::ConsoleState;
 use super::keyspaces::{self, KeyspaceRow};
@@ -33,6 +34,8 @@ struct ClusterResponse {
     verdict: Option<Verdict>,
     /// Whether writes and elections work, the losses that the cluster can still survive, and the nodes that are down.
     now: Value,
+    /// Why nodes cannot connect to each other, as sentences.
+    connection_errors: Vec<String>,
     /// The reason why writes do not work, if any.
     no_writes: Option<String>,
     /// The raised alarms. Empty if writes already fail for another reason.
@@ -68,6 +71,8 @@ struct MemberView {
     zone: String,
     part: Part,
     up: bool,
+    /// Whether its admin port responds.
+    running: bool,
     /// The reason why the member does not vote although it is up.
     abstains: Option<String>,
     on_leave: bool,
@@ -102,6 +107,8 @@ struct MemberSelfReport {
 pub(super) struct ClusterSurvey {
     pub(super) live: ClusterStatus,
     pages: Vec<PeerStatus>,
+    /// The statuses of the nodes that run, but are not connected to the responding one.
+    disconnected: Option<Arc<Vec<PeerStatus>>>,
 }
 
 /// This node knows no configuration yet.
@@ -118,6 +125,7 @@ impl ClusterSurvey {
         let own = pages.requests.status();
         let endpoint = pages.listen.http.to_string();
         let others = console.peers.get(&own, endpoint.clone()).await;
+        let disconnected = console.peers.get_disconnected(&own, endpoint.clone());
         let mut told = vec![PeerStatus {
             endpoint,
             recent: pages.recent.summary(),
@@ -127,7 +135,11 @@ impl ClusterSurvey {
         told.extend(others.iter().cloned());
         let statuses = told.iter().map(|page| (page.endpoint.clone(), page.status.clone()));
         let live = ClusterStatus::from_statuses(statuses.collect(), Vec::new()).map_err(|_| NoClusterError)?;
-        Ok(ClusterSurvey { live, pages: told })
+        Ok(ClusterSurvey {
+            live,
+            pages: told,
+            disconnected,
+        })
     }
 
     /// Returns the regions of the members, in the order of the members.
@@ -174,7 +186,16 @@ impl ClusterSurvey {
         newest.and_then(|status| status.leader).map(NodeId)
     }
 
-    fn view(self, pages: &AdminState, verdict: Option<Verdict>) -> ClusterResponse {
+    fn view(self, pages: &AdminState, mut verdict: Option<Verdict>) -> ClusterResponse {
+        let mut running = self.live.clone();
+        let is_new = |page: &&PeerStatus| self.pages.iter().all(|known| known.status.node != page.status.node);
+        let disconnected = self.disconnected.iter().flat_map(|pages| pages.iter()).filter(is_new);
+        (running.nodes).extend(disconnected.map(|page| (page.endpoint.clone(), page.status.clone())));
+        if let Some(verdict) = &mut verdict {
+            correct_verdict(&running, verdict);
+            // The nodes that count as down may run.
+            (verdict.recovery_advice).take_if(|advice| self.disconnected.is_none() && suggests_recovery(advice));
+        }
         let now = Availability::evaluate(&self.live);
         let own = &self.pages[0].status;
         let regions = self.regions();
@@ -190,6 +211,7 @@ impl ClusterSurvey {
             zone: member.zone.clone(),
             part: member.role,
             up: !now.down.contains(&member.node),
+            running: running.nodes.iter().any(|(_, status)| status.node == member.node.0),
             abstains: now.abstention(member.node).map(|reason| reason.to_string()),
             on_leave: now.in_maintenance.contains(&member.node),
             page: self
@@ -203,6 +225,7 @@ impl ClusterSurvey {
             node: own.node,
             keyspaces: keyspaces::list(pages, verdict.as_ref()),
             verdict,
+            connection_errors: describe_errors(&running),
             no_writes: now.write_blocker(),
             blocking_alarms: if own.can_commit() && !own.restoring && !own.handed_back {
                 own.alarms.clone()

@@ -16,3 +16,11 @@ export function linkWarnings(view) {
   if (links.length > MAX_DESCRIBED) texts.push(`The map shows ${links.length - MAX_DESCRIBED} more.`);
   return texts.map((text) => ({ title, text }));
 }
+
+/** Returns a warning for each address that nodes cannot connect to. */
+export function connectionWarnings(view) {
+  const errors = view.connection_errors ?? [];
+  const texts = errors.slice(0, MAX_DESCRIBED).map((error) => `${error}.`);
+  if (errors.length > MAX_DESCRIBED) texts.push(`synod status shows ${errors.length - MAX_DESCRIBED} more.`);
+  return texts.map((text) => ({ title: "A peer address does not work.", text }));
+}

@@ -3,7 +3,7 @@
 import { backupWarnings } from "./backup.js";
 import { draw, html } from "./dom.js";
 import { goalWarnings } from "./goals.js";
-import { linkWarnings } from "./links.js";
+import { connectionWarnings, linkWarnings } from "./links.js";
 import { placementWarnings } from "./placement.js";
 import { absence, capital, count, list, span, spare, votes } from "./words.js";
 
@@ -134,6 +134,8 @@ function tlsWarnings({ verdict }) {
 export function showVerdict(root, view) {
   const health = assessHealth(view);
   const warnings = [...recoveryWarnings(view), ...mismatchWarnings(view), ...tlsWarnings(view), ...linkWarnings(view), ...zoneWarnings(view), ...backupWarnings(view), ...goalWarnings(view), ...placementWarnings(view)];
+  // The causes come before the advice. A failed link already has its own headline.
+  warnings.splice(health.level === "good" ? warnings.length : 0, 0, ...connectionWarnings(view));
   // A problem with writes or votes is more urgent, and keeps the headline.
   const { level, title, text } = health.level === "good" && warnings.length ? { ...health, level: "warn", title: warnings[0].title } : health;
   const notes = warnings.map((warning) => html("p", { class: "warn" }, warning.text));

@@ -58,7 +58,10 @@ export const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 export const votes = (member) => member.up && !member.abstains;
 
 /** Returns why a member does not count in quorums. */
-export const absence = (member) => (member.up ? `does not vote: ${member.abstains}` : "does not respond");
+export function absence(member) {
+  if (member.up) return `does not vote: ${member.abstains}`;
+  return member.running ? "is running, but cut off" : "does not respond";
+}
 
 /** Quotes a word for a shell. */
 export const quoted = (text) => (/^[\w./:-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
