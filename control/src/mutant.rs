@@ -61,6 +61,8 @@ paxos::mutants! {
     RequiredCaIgnored = "required-ca-ignored", "U11";
     /// A node with an empty disk is admitted whatever the assessment finds.
     JoinUnassessed = "join-unassessed", "V7";
+    /// A join document is used although too few members have responded.
+    SilenceMeansUnused = "silence-means-unused", "A14";
     /// A maintenance permit names no keyspace that it stops, except `default`.
     StoppedKeyspaceUnnamed = "stopped-keyspace-unnamed", "V8";
     /// The verdict covers only `default`.

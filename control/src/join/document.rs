@@ -10,6 +10,8 @@ use std::slice;
 use quorum::{Configuration, NodeId, Phase, Voters};
 use serde::{Deserialize, Serialize};
 
+use crate::mutant::{ControlMutant, mutated};
+
 /// What a member knows of the start of another node's incarnation.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -51,7 +53,8 @@ pub fn judge_document(
     let have_all_responded = !introduced.members().iter().any(|member| is_silent(member.node));
     // An earlier disk may have voted with these members, without the knowledge of the others.
     let unchecked = Voters::new(slice::from_ref(introduced), |node| node == me || is_silent(node));
-    let may_hide_quorum = Phase::BOTH.iter().any(|phase| unchecked.has_quorum(*phase));
+    let may_hide_quorum =
+        Phase::BOTH.iter().any(|phase| unchecked.has_quorum(*phase)) && !mutated(ControlMutant::SilenceMeansUnused);
     if find(StartReport::NotStarted).is_some() || have_all_responded || !may_hide_quorum {
         DocumentVerdict::Unused
     } else {
@@ -64,6 +67,7 @@ mod tests {
     use super::DocumentVerdict::{Unknown, Unused, Used};
     use super::StartReport::{NoRecord, NotStarted, Started, Uninformed};
     use super::*;
+    use crate::mutant;
     use crate::permits::testing::cluster;
 
     #[test]
@@ -84,5 +88,12 @@ mod tests {
             let verdict = judge_document(view.default.newest().expect("it has one"), NodeId(5), &reports);
             assert_eq!(verdict, expected, "{system}: {reports:?}");
         }
+    }
+
+    #[test]
+    #[should_panic(expected = "left: Unused")]
+    fn a_document_that_passes_without_responses_is_detected() {
+        mutant::set(Some(ControlMutant::SilenceMeansUnused));
+        a_document_is_unused_only_if_no_quorum_can_have_seen_it_unnoticed();
     }
 }

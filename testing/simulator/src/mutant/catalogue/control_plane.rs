@@ -3,8 +3,8 @@
 use super::ExpectedResult::{Elsewhere, Killed};
 use super::{CatalogueEntry, Chapter};
 use crate::verification::checker::Property::{
-    ErasedRetired, KeepsCommitting, Liveness, PlacementHolds, QuorumKept, RefusalJustified, Replies, ReserveKept,
-    Stable, TargetReached,
+    ErasedRetired, KeepsCommitting, Liveness, PlacementHolds, PromisesGrow, QuorumKept, RefusalJustified, Replies,
+    ReserveKept, Stable, TargetReached,
 };
 
 pub(super) const CONTROL_PLANE: Chapter = Chapter {
@@ -52,6 +52,13 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             change: "A node with an empty disk is admitted whatever the assessment finds.",
             outcome: "Its old disk was only unmounted, and a log needed it. The new identity makes that disk useless.",
             expected: Elsewhere(QuorumKept),
+        },
+        CatalogueEntry {
+            name: "silence-means-unused",
+            title: "A join document that nobody has checked",
+            change: "A join document is used although too few members have responded.",
+            outcome: "Its incarnation has run on another disk, and the empty disk has forgotten that disk's promises.",
+            expected: Elsewhere(PromisesGrow),
         },
         CatalogueEntry {
             name: "stopped-keyspace-unnamed",

@@ -32,10 +32,6 @@ pub const BUGS_WITHOUT_MUTANTS: &[BugWithoutMutant] = &[
         "a script of the core shows that it is rejected; it would be safe, because a start trusts only the disk",
     ),
     missing(
-        "a join document is used although too few members have responded (A14)",
-        "tests of `control`, and of real nodes with paused peers",
-    ),
-    missing(
         "a value is damaged in transit",
         "frames and records carry checksums: tests of `node` and `storage`",
     ),
