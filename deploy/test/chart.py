@@ -75,8 +75,8 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         "NetworkPolicy/synod spec ingress 2 from 0 namespaceSelector matchLabels kubernetes.io/metadata.name": "watch",
     }),
     ({"ipv6": True, "keyspaces": {"orders": {"port": 2479}}}, [], {
-        f"{NODE} env -3": {"name": "SYNOD_LISTEN_KEYSPACES", "value": "orders=[::]:2479"},
-        f"{NODE} env -2": {"name": "SYNOD_LISTEN_PEERS", "value": "[::]:7400"}, "Service/synod spec ports 1 port": 2479,
+        f"{NODE} env -2": {"name": "SYNOD_LISTEN_KEYSPACES", "value": "orders=[::]:2479"},
+        f"{NODE} env -1": {"name": "SYNOD_LISTEN_PEERS", "value": "[::]:7400"}, "Service/synod spec ports 1 port": 2479,
     }),
     ({"terminationGracePeriodSeconds": 60}, [], {
         f"{POD} terminationGracePeriodSeconds": 60, f"{NODE} lifecycle preStop exec command -1": "--leave=15s",

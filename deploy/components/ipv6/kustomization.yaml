@@ -1,5 +1,5 @@
-# For IPv6-only and dual-stack pods: the ports listen on both families, and so do the Services where the cluster has both. Write the
-# ports of keyspaces as `orders=[::]:2479`, and add your IPv6 ranges to the NetworkPolicy.
+# For IPv6-only and dual-stack pods: the ports listen on both families, and so do the Services where the cluster has both.
+# Write the ports of keyspaces as `orders=[::]:2479`, and add your IPv6 ranges to the NetworkPolicy.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
