@@ -26,9 +26,9 @@ use transport::Transport;
 
 use crate::calls::{CallRequest, CallResponse};
 use crate::group::disk::check_access;
-use crate::peer_port::with_transport;
 use crate::recovery_messages::{FenceStatus, Readmission, RecoveryCall, RecoveryReply};
 use crate::recovery_state::{load_json, save_json};
+use crate::waiting::with_transport;
 
 const MARKER: &str = Store::FENCE_MARKER;
 

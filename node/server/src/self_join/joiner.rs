@@ -19,8 +19,7 @@ use super::{bootstrap, promotion, used_document};
 use crate::calls::{CallClient, CallRequest, CallResponse, JoinGrant};
 use crate::group::disk::directory_status;
 use crate::group::options::identity;
-use crate::peer_port::with_transport;
-use crate::waiting::WaitingPage;
+use crate::waiting::{WaitingPage, with_transport};
 use crate::{StartOptions, options};
 
 /// How long the node tries to join before it exits. Its supervisor then shows the error, and restarts it with the
