@@ -50,12 +50,13 @@ pub enum OutOfService<'a> {
 }
 
 impl OutOfService<'_> {
-    /// Returns whether clients should connect to another node, because only this replica is affected, and not briefly.
+    /// Returns whether clients should connect to another node, because only this replica is affected, and it is not
+    /// already catching up.
     #[must_use]
     pub fn moves_clients(self) -> bool {
         !matches!(
             self,
-            Self::Migrating(_) | Self::RolledBack | Self::Restoring | Self::StateIncomplete
+            Self::Migrating(_) | Self::RolledBack | Self::Restoring | Self::StateIncomplete | Self::NeedsSnapshot
         )
     }
 
