@@ -297,7 +297,12 @@ mod tests {
         let optional = json!({ "configMapKeyRef": { "name": "any", "key": "any", "optional": true } });
         let encrypted = "https://synod-1.synod-peers.db.svc:7480";
         for (variable, scheme, address, expected) in [
-            ("SYNOD_CLIENT_TLS_CERT_FILE", "HTTP", "192.0.2.1", "http://192.0.2.1:7480"),
+            (
+                "SYNOD_CLIENT_TLS_CERT_FILE",
+                "HTTP",
+                "192.0.2.1",
+                "http://192.0.2.1:7480",
+            ),
             ("REGION", "HTTP", "2001:db8::1", "http://[2001:db8::1]:7480"),
             ("SYNOD_HTTP_TLS_CERT_FILE", "HTTP", "192.0.2.1", encrypted),
             ("REGION", "HTTPS", "2001:db8::1", encrypted),
