@@ -7,7 +7,7 @@ use base::random::Random;
 use proto::etcdserverpb::RangeRequest;
 use status::{NodeStatus, SnapshotTransferStatus};
 
-use crate::support::{Cluster, TIMEOUT, put, read_prefix};
+use crate::support::{Cluster, TIMEOUT, put, put_when_admitted, read_prefix};
 
 /// Settings that trim journals aggressively and slow a snapshot transfer down to several seconds.
 pub(crate) const SETTINGS: &str =
@@ -43,7 +43,7 @@ pub(crate) async fn fill(cluster: &Cluster, through: usize, mebibytes: u64) {
             for count in 0..mebibytes * 2 {
                 let mut request = put(&format!("fill/{task}/{count:06}"), "");
                 request.value = random.bytes(LENGTH).into();
-                client.put(request).await.expect("a write");
+                put_when_admitted(&mut client, request).await;
             }
         });
     }

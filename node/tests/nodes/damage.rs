@@ -10,7 +10,7 @@ use proto::etcdserverpb::RangeRequest;
 
 use crate::catch_up;
 use crate::keyspaces::put_with_retry;
-use crate::support::{Cluster, Member, TIMEOUT, put};
+use crate::support::{Cluster, Member, TIMEOUT, put, put_when_admitted};
 
 const KEYS: u64 = 800;
 
@@ -34,10 +34,7 @@ fn value(number: u64, round: u64) -> String {
 async fn write_all(cluster: &Cluster, through: usize, round: u64) {
     let mut client = cluster.members[through].client().await.expect("it answers");
     for number in 0..KEYS {
-        client
-            .put(put(&key(number), &value(number, round)))
-            .await
-            .expect("a leader");
+        put_when_admitted(&mut client, put(&key(number), &value(number, round))).await;
     }
 }
 
