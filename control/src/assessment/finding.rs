@@ -276,10 +276,12 @@ impl fmt::Display for Finding {
             Problem::CannotFollow(error) => format!("the keyspace {log} could not update its members: {}", error.describe(log)),
             Problem::FollowsCluster(node) => format!(
                 "{log} has the members of the cluster, so this change of node {node} would be undone at once. Make the \
-                 change without --keyspace, and all keyspaces follow. To restrict one to regions: synod keyspace place"
+                 change without --keyspace, and all keyspaces follow. To restrict one to regions: \
+                 synod keyspace place {log} --regions REGIONS"
             ),
             Problem::OutsidePlacement(node) => format!(
-                "node {node} is outside the regions in which {log} is placed. To add the node's region: synod keyspace place. \
+                "node {node} is outside the regions in which {log} is placed. To add the node's region: \
+                 synod keyspace place {log} --regions REGIONS. \
                  If {log} still has the node's old region: synod member update {node} --keyspace {log} --region REGION"
             ),
             Problem::UndoneByGoal(survive) => goal_conflict(survive, "the leader would undo this change"),
@@ -298,7 +300,7 @@ impl FollowError {
             }
             FollowError::NoPossibleLeader => format!(
                 "it would have no possible leader in its regions. Add another node there first, or move the keyspace \
-                 (synod keyspace place {log})"
+                 (synod keyspace place {log} --regions REGIONS)"
             ),
             FollowError::NoSystem(MemberFitError::Goal { survive, cause }) => format!(
                 "they could not meet its goal to survive a {survive}: {cause}. Change or end that goal first \

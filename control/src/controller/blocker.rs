@@ -108,7 +108,8 @@ impl Blocker {
                 format!("{self}. Add members, or change or end the goal: synod keyspace goal {keyspace} --none")
             }
             Blocker::UnacceptedRisk { system, .. } if *system == SystemSpec::Majority.to_string() => format!(
-                "{self}. Add nodes in its regions, or choose other regions or accept the risk: synod keyspace place {keyspace}"
+                "{self}. Add nodes in its regions, or choose other regions or accept the risk: \
+                 synod keyspace place {keyspace} --regions REGIONS"
             ),
             Blocker::Deleting => {
                 format!("{self}. If that was interrupted, cancel it first: synod keyspace undelete {keyspace}")

@@ -68,7 +68,7 @@ pub enum JoinError {
     /// Only deleted keyspaces need the node's earlier disk, and some only while other nodes are down.
     #[error(
         "{0}. Until a deleted keyspace is purged, an undelete may need the earlier disk of this node. Mount its volume, \
-         bring the other nodes back, or erase the keyspace: synod keyspace purge"
+         bring the other nodes back, or erase the keyspace: synod keyspace purge NAME"
     )]
     DiskMayBeNeededToUndelete(Refusal),
     /// The node has no vote, but `default` lacks a quorum for the change.

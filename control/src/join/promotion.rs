@@ -49,7 +49,7 @@ pub enum PromotionError {
     #[error("{0}")]
     Postponed(Refusal),
     /// The promotion would do harm, whichever nodes run.
-    #[error("{0}. An administrator decides: synod member promote, or synod quorum apply with another system")]
+    #[error("{0}. An administrator decides: `synod member promote`, or `synod quorum apply` with another system")]
     Unsafe(#[from] UnsafePromotionError),
 }
 

@@ -18,7 +18,8 @@ use crate::links::{Capability, Reachability};
 use crate::mutant::{ControlMutant, mutated};
 use crate::view::DEFAULT_KEYSPACE;
 
-const DISKS_FULL: &str = "the disks are full";
+/// The cause of [`Reason::NoSpace`] if full disks have raised the alarm, and not the size of the store.
+pub const DISKS_FULL: &str = "the disks are full";
 
 /// M7: judges every keyspace, and the cluster by the weakest of them.
 #[must_use]

@@ -9,6 +9,7 @@ extern crate base;
 #[macro_use]
 mod output;
 
+mod advice;
 mod backup;
 mod backup_summary;
 mod benchmark;

@@ -14,6 +14,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::advice::Advice;
 use crate::risk::UnacceptedRisksError;
 
 /// Prints text. With `-o json` it becomes the step `info`, so that no command can mix text into its JSON.
@@ -57,6 +58,16 @@ pub(crate) fn print_result(text: impl Display, json: impl Serialize) {
     }
 }
 
+/// Like [`print_result`], and adds the text's advice to the JSON object. The text must not show keys or other data of
+/// clients, which could pose as advice.
+pub(crate) fn print_result_with_advice(text: impl Display, json: impl Serialize) {
+    let (text, mut json) = (text.to_string(), json!(json));
+    if is_json() {
+        json["advice"] = json!(Advice::find_all(&text));
+    }
+    print_result(text, json);
+}
+
 /// Returns the warnings as lines to append to a result.
 pub(crate) fn format_warnings(warnings: &[String]) -> String {
     warnings
@@ -81,10 +92,14 @@ pub(crate) fn print_step(step: &str, text: &str) {
     print_step_with(step, text, json!({}));
 }
 
-/// Like [`print_step`], and adds the object `fields` to the JSON.
+/// Like [`print_step`], and adds the object `fields` to the JSON. A step has `advice` only if its text gives any.
 pub(crate) fn print_step_with(step: &str, text: &str, mut fields: Value) {
     if is_json() {
         (fields["step"], fields["text"]) = (json!(step), json!(text));
+        let advice = Advice::find_all(text);
+        if !advice.is_empty() {
+            fields["advice"] = json!(advice);
+        }
         write_json(fields);
     } else {
         base::println!("{text}");
@@ -120,7 +135,9 @@ pub(crate) fn print_failure_json(error: &Error) {
 /// Returns the step `failed`.
 pub(crate) fn failure_json(error: &Error) -> Value {
     let risks = error.downcast_ref().map(UnacceptedRisksError::names);
-    let mut line = json!({ "step": "failed", "text": format!("{error:#}"), "risks": risks.unwrap_or_default() });
+    let text = format!("{error:#}");
+    let mut line = json!({ "step": "failed", "text": text, "risks": risks.unwrap_or_default() });
+    line["advice"] = json!(Advice::find_all(&text));
     if let Some(UnacceptedRisksError { keyspaces, .. }) = error.downcast_ref() {
         line["keyspaces"] = json!(keyspaces);
     }
@@ -157,7 +174,10 @@ mod tests {
         );
         assert_eq!(
             failure_json(&rejection.context("orders")),
-            json!({ "step": "failed", "text": format!("orders: {message}"), "risks": ["one-zone", "behind"], "keyspaces": ["orders"] })
+            json!({
+                "step": "failed", "text": format!("orders: {message}"), "risks": ["one-zone", "behind"],
+                "keyspaces": ["orders"], "advice": [],
+            })
         );
     }
 

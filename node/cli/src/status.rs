@@ -3,6 +3,7 @@
 mod continuous_backup;
 mod learners;
 mod placement;
+mod remedies;
 mod verdict;
 
 use std::process::ExitCode;
@@ -18,6 +19,7 @@ use control::verdict::Verdict;
 use quorum::goal::find_improvement;
 use quorum::latency::RoundTrips;
 use quorum::{Configuration, NodeId};
+use serde_json::{Value, json};
 use status::{Abstention, MemoryStatus, NodeStatus, Role};
 use tabled::builder::Builder;
 use tabled::settings::Style;
@@ -25,6 +27,7 @@ use tabled::{Table, Tabled};
 
 use super::quorum::availability::Availability;
 use super::quorum::cluster_status::{ClusterStatus, Endpoints};
+use crate::advice::Advice;
 use crate::output::{exit_code, is_json, print_json};
 use crate::quorum::region_names;
 use learners::PromotionHint;
@@ -38,8 +41,8 @@ const OLD_DATA_DIRECTORY: &str = "does not vote: old data directory, from an ear
 /// The command finds the other members at their configured addresses, and also lists nodes that do not respond.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The JSON output has the status of each given endpoint, and its verdict over all keyspaces. If learners wait, \
-`promotion.command` promotes them.
+The JSON output has the status of each given endpoint, and its verdict over all keyspaces. `advice` lists the \
+commands that the text recommends. If learners wait, `promotion.command` promotes them.
 
 Examples:
   synod status
@@ -62,56 +65,65 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let asked = widened.as_ref().map_or(asked, Endpoints::fetch_statuses);
     let answered = asked.iter().any(|(_, response)| parse_status(response).is_some());
     let timeout = arguments.admin.timeout;
-    let verdict = if is_json() {
-        let mut live = ClusterStatus::from_statuses(parse_statuses(&asked), Vec::new()).ok();
-        let has_learners = |live: &ClusterStatus| live.newest().members().iter().any(|member| !member.role.votes());
-        if let Some(live) = live.as_mut().filter(|live| arguments.check || has_learners(live)) {
-            live.discover_members(timeout);
-        }
-        let promotion = live.as_ref().and_then(PromotionHint::find);
-        let nodes: Vec<_> = asked
+    let mut rows = Vec::from_iter(
+        asked
             .iter()
-            .map(|(endpoint, response)| to_json(endpoint, response, promotion.as_ref(), timeout))
-            .collect();
-        print_json(serde_json::Value::Array(nodes));
-        match live {
-            Some(live) if arguments.check => fetch(&live, timeout),
-            _ => Err(VerdictError::NoMember),
-        }
+            .map(|(endpoint, response)| NodeRow::new(endpoint, response)),
+    );
+    // The requests run concurrently, so that their waits for nodes that are down do not add up.
+    let (overview, nodes) = std::thread::scope(|scope| {
+        let threads = asked.iter().filter(|_| is_json());
+        let threads = threads.map(|(endpoint, response)| scope.spawn(move || to_json(endpoint, response, timeout)));
+        let threads = Vec::from_iter(threads);
+        let overview = overview(&asked, timeout, &mut rows);
+        let nodes = threads.into_iter().filter_map(|thread| thread.join().ok());
+        (overview, Vec::from_iter(nodes))
+    });
+    let errors = describe_endpoint_errors(&asked, answered);
+    if is_json() {
+        let states = overview.keyspaces.iter().map(|keyspace| &keyspace.state);
+        let texts = [&overview.summary].into_iter().chain(states);
+        let texts = texts.chain(rows.iter().map(|row| &row.health)).chain(&errors);
+        let advice = Advice::find_all(&Vec::from_iter(texts.map(String::as_str)).join("\n"));
+        print_json(Vec::from_iter(nodes.into_iter().map(|mut node| {
+            if node.get("status").is_some() {
+                node["promotion"] = json!(overview.promotion);
+            }
+            node["advice"] = json!(advice);
+            node
+        })));
     } else {
-        let mut rows: Vec<NodeRow> = asked
-            .iter()
-            .map(|(endpoint, response)| NodeRow::new(endpoint, response))
-            .collect();
-        let (sentence, keyspaces, verdict) = overview(&asked, timeout, &mut rows);
-        println!("{sentence}");
-        if !keyspaces.is_empty() {
-            println!("{}", keyspace_table(keyspaces));
+        println!("{}", overview.summary);
+        if !overview.keyspaces.is_empty() {
+            println!("{}", keyspace_table(overview.keyspaces));
         }
         println!("{}", Table::new(rows).with(Style::sharp()));
-        for (endpoint, response) in &asked {
-            match response {
-                Err(error) if error.is_placed_elsewhere() && answered => {}
-                Err(error) => match error.unavailable_reason() {
-                    Some(reason) => eprintln!("synod status: {endpoint}: {reason}"),
-                    None => eprintln!("synod status: {error}"),
-                },
-                Ok(_) if parse_status(response).is_none() => {
-                    eprintln!("synod status: {endpoint}: the response is not the status of a Synod node")
-                }
-                Ok(_) => {}
-            }
-        }
-        verdict
-    };
+        errors.iter().for_each(|error| eprintln!("synod status: {error}"));
+    }
     if arguments.check {
         // The nodes outside a keyspace's regions give no status of it, but they judge it.
         let outside = asked.iter().find(|(_, response)| placement::is_outside(response));
-        let verdict = verdict.or_else(|error| fetch_from(outside.ok_or(error)?.0, timeout));
+        let verdict = (overview.verdict).or_else(|error| fetch_from(outside.ok_or(error)?.0, timeout));
         let name = asked.first().and_then(|(endpoint, _)| keyspace_of(endpoint));
         return exit_code("status", verdict::check(verdict, name));
     }
     if answered { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Describes each endpoint that has given no status. `answered` says whether another one has.
+fn describe_endpoint_errors(asked: &[(&str, Result<String, RequestError>)], answered: bool) -> Vec<String> {
+    let errors = asked.iter().filter_map(|(endpoint, response)| match response {
+        Err(error) if error.is_placed_elsewhere() && answered => None,
+        Err(error) => Some(match error.unavailable_reason() {
+            Some(reason) => format!("{endpoint}: {reason}"),
+            None => error.to_string(),
+        }),
+        Ok(_) if parse_status(response).is_none() => {
+            Some(format!("{endpoint}: the response is not the status of a Synod node"))
+        }
+        Ok(_) => None,
+    });
+    errors.collect()
 }
 
 /// Returns the status in a response, or `None` if the request failed or something other than a Synod node responded.
@@ -127,13 +139,28 @@ fn parse_statuses(asked: &[(&str, Result<String, RequestError>)]) -> Vec<(String
         .collect()
 }
 
-/// Returns the cluster summary, one line per keyspace, and the verdict. Also adds rows for the members that were not
-/// among the given endpoints.
-fn overview(
-    asked: &[(&str, Result<String, RequestError>)],
-    timeout: Duration,
-    rows: &mut Vec<NodeRow>,
-) -> (String, Vec<KeyspaceSummary>, Result<Verdict, VerdictError>) {
+/// What the command has found out about the whole cluster.
+struct Overview {
+    /// The lines above the tables.
+    summary: String,
+    keyspaces: Vec<KeyspaceSummary>,
+    verdict: Result<Verdict, VerdictError>,
+    promotion: Option<PromotionHint>,
+}
+
+impl Overview {
+    fn unknown(summary: String) -> Overview {
+        Overview {
+            summary,
+            keyspaces: Vec::new(),
+            verdict: Err(VerdictError::NoMember),
+            promotion: None,
+        }
+    }
+}
+
+/// Surveys the cluster. Also adds rows for the members that were not among the given endpoints.
+fn overview(asked: &[(&str, Result<String, RequestError>)], timeout: Duration, rows: &mut Vec<NodeRow>) -> Overview {
     let nodes = parse_statuses(asked);
     if nodes.is_empty() {
         let mut errors = asked.iter().filter_map(|(_, response)| response.as_ref().err());
@@ -142,7 +169,7 @@ fn overview(
         } else {
             "no node responds, so the state of the cluster is unknown"
         };
-        return (nothing.to_owned(), Vec::new(), Err(VerdictError::NoMember));
+        return Overview::unknown(nothing.to_owned());
     }
     let named = nodes.len();
     match ClusterStatus::from_statuses(nodes, Vec::new()) {
@@ -158,7 +185,7 @@ fn overview(
                     Some(name) => verdict.only(name),
                     None => Some(verdict.clone()),
                 });
-            let now = Availability::new(&live, shown);
+            let now = Availability::new(&live, shown.clone());
             for (endpoint, status) in &live.nodes {
                 let row = rows.iter_mut().find(|row| row.endpoint == *endpoint);
                 if let Some((row, reason)) = row.zip(rejection(&live, &now, status)) {
@@ -184,9 +211,12 @@ fn overview(
                 }
             }));
             let keyspaces = keyspaces::summarize_all(&live, verdict.as_ref().ok(), timeout);
-            (
-                verdict::summary(&now, verdict.as_ref(), &keyspaces, &describe_errors(&live))
+            let promotion = PromotionHint::find(&live);
+            Overview {
+                summary: verdict::summary(&now, verdict.as_ref(), &keyspaces, &describe_errors(&live))
                     + &verdict::describe_cut_off(live.newest().members(), &now.down, verdict.as_ref().ok())
+                    + &address_warnings(&live)
+                    + &shown.map_or(String::new(), |shown| remedies::summary(&live, &now, &shown))
                     + &placement::summary(&keyspaces)
                     + &goals(&live, &keyspaces)
                     + &blockers(&keyspaces)
@@ -195,13 +225,16 @@ fn overview(
                     + &client_port_warning(&live)
                     + &drain_warnings(&live)
                     + &region_warnings(&live)
-                    + &PromotionHint::find(&live).map_or(String::new(), |hint| format!("\nhint: {hint}"))
-                    + &advice(&live, &now),
+                    + &promotion
+                        .as_ref()
+                        .map_or(String::new(), |hint| format!("\nhint: {hint}"))
+                    + &quorum_hint(&live, &now),
                 keyspaces,
                 verdict,
-            )
+                promotion,
+            }
         }
-        Err(error) => (error.to_string(), Vec::new(), Err(VerdictError::NoMember)),
+        Err(error) => Overview::unknown(error.to_string()),
     }
 }
 
@@ -212,6 +245,15 @@ fn rejection<'a>(live: &ClusterStatus, now: &'a Availability, status: &NodeStatu
         return Some(OLD_DATA_DIRECTORY);
     }
     now.rejection(NodeId(status.node))
+}
+
+/// Returns an extra line for each node that runs at another address than its recorded one.
+fn address_warnings(live: &ClusterStatus) -> String {
+    let lines = live.nodes.iter().filter_map(|(_, status)| {
+        let (name, error) = (&status.name, status.address_error.as_ref()?);
+        Some(format!("\nWARNING from {name}: {error}"))
+    });
+    lines.collect()
 }
 
 /// Returns an extra line if clients can bypass admin access.
@@ -246,7 +288,7 @@ fn region_warnings(live: &ClusterStatus) -> String {
 
 /// Returns an extra line if another quorum system would commit as fast and survive more. It is left out during
 /// failures and changes, which matter more, and under a survival goal, which applying a system would end.
-fn advice(live: &ClusterStatus, now: &Availability) -> String {
+fn quorum_hint(live: &ClusterStatus, now: &Availability) -> String {
     let is_settled = |leader: &&NodeStatus| leader.configurations.len() == 1 && now.unavailable().is_empty();
     let leader = live.leader().filter(is_settled).filter(|leader| leader.goal.is_none());
     let better = leader.and_then(|leader| describe_improvement(live.newest(), &leader.region, &live.round_trips()));
@@ -329,27 +371,17 @@ fn keyspace_table(keyspaces: Vec<KeyspaceSummary>) -> Table {
     table
 }
 
-/// Returns a node's complete status as JSON, together with its endpoint. The verdict and the promotion may be null.
-fn to_json(
-    endpoint: &str,
-    response: &Result<String, RequestError>,
-    promotion: Option<&PromotionHint>,
-    timeout: Duration,
-) -> serde_json::Value {
-    let error = match response.as_deref().map(serde_json::from_str::<serde_json::Value>) {
+/// Returns a node's complete status as JSON, together with its endpoint. The verdict may be null.
+fn to_json(endpoint: &str, response: &Result<String, RequestError>, timeout: Duration) -> Value {
+    let error = match response.as_deref().map(serde_json::from_str::<Value>) {
         Ok(Ok(status)) => {
             let verdict = fetch_from(endpoint, timeout).ok();
-            return serde_json::json!({
-                "endpoint": endpoint,
-                "status": status,
-                "verdict": verdict,
-                "promotion": promotion,
-            });
+            return json!({ "endpoint": endpoint, "status": status, "verdict": verdict });
         }
         Ok(Err(error)) => format!("the response is not JSON: {error}"),
         Err(error) => error.to_string(),
     };
-    serde_json::json!({ "endpoint": endpoint, "error": error })
+    json!({ "endpoint": endpoint, "error": error })
 }
 
 #[derive(Tabled)]

@@ -21,6 +21,7 @@ use transport::Transport;
 
 use crate::admin::keyspaces::KeyspaceAdmin;
 use crate::admin::revocations::RevocationAdmin;
+use crate::advertise::peer_address::AddressWarning;
 use crate::certificates::loaded::CertificateSources;
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::{AdminState, DrillRecord, Observer, OpenKeyspace, OtherKeyspaces};
@@ -145,6 +146,7 @@ impl ServiceBuilder {
             present: handles.current_state.clone(),
             node: settings.node,
             names: names.clone(),
+            address_warning: AddressWarning::default(),
             observer: Observer::new(
                 self.logs.caller.clone(),
                 self.logs.zone_reports.clone(),

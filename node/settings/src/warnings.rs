@@ -95,7 +95,7 @@ impl Settings {
         };
         Some(format!(
             "{what}: `system` and [[member]] are read only at the first start and have no effect now. To change a running cluster, use \
-             synod quorum apply or synod member"
+             `synod quorum apply` or `synod member`"
         ))
     }
 }

@@ -137,6 +137,9 @@ pub struct NodeStatus {
     /// Why this node would deny its own `synod drain`. Only `/v1/status` of `default` reports this.
     #[serde(default)]
     pub drain_access_error: Option<String>,
+    /// In `default`: at which other address than its recorded one this node runs, and the command that records it.
+    #[serde(default)]
+    pub address_error: Option<String>,
     /// The epoch of the current configuration.
     pub epoch: u64,
     /// The current quorum system, as text.

@@ -104,6 +104,8 @@ async fn move_and_correct(is_member_table_edited: bool) {
         moved.edit_settings(|text| text.replace(&new, &old));
         moved.start(false);
     }
+    let advised = format!(r#""command": "synod {command}"#);
+    run_until(&cluster, &["status", "-o", "json"], &advised).await;
     let arguments = Vec::from_iter(command.split(' '));
     let succeeds = async || synod(&cluster, &arguments).await.status.success().then_some(());
     cluster.until("the update", succeeds).await;
@@ -112,6 +114,14 @@ async fn move_and_correct(is_member_table_edited: bool) {
         cluster.until("the new address", has_address).await;
         assert!(!member.read_log().contains("its recorded peer address"));
     }
+    let is_quiet = async || {
+        cluster.members[2]
+            .get("/v1/status")
+            .await?
+            .contains(r#""address_error":null"#)
+            .then_some(())
+    };
+    cluster.until("the end of the warning", is_quiet).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

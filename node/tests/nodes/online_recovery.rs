@@ -11,7 +11,7 @@ use std::time::Duration;
 use admin_api::recovery::RecoverResponse;
 use control::recovery::KeyspaceVerdict;
 use quorum::NodeId;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::keyspaces::{get_with_retry, put_with_retry};
 use crate::support::admin::{move_leader, run_failing, run_ok, run_until, synod, words};
@@ -93,6 +93,11 @@ async fn a_majority_of_two_sites_loses_either_one_and_no_write() {
         writers.wait_for(&cluster, 20).await;
         lost.iter().for_each(|index| cluster.members[*index].kill());
         run_until(&cluster, &["status"], &format!("synod recover --lost {site} --dry-run")).await;
+        let nodes: Value = serde_json::from_str(&run(&cluster, "status -o json").await).expect("JSON");
+        for node in nodes.as_array().expect("a list") {
+            let expected = json!(["recover", "--lost", site, "--dry-run"]);
+            assert_eq!(node["advice"][0]["arguments"], expected, "{node}");
+        }
         assert!(
             run(&cluster, &format!("recover --lost {site} --dry-run"))
                 .await

@@ -37,7 +37,7 @@ impl RecoveryState {
         let lost = self.lost.join(",");
         if self.finished {
             format!(
-                "changes are paused after a recovery. Remove the lost nodes with synod member remove, or start them and run: \
+                "changes are paused after a recovery. Remove the lost nodes with `synod member remove`, or start them and run: \
                  synod recover --rejoin {lost} --yes"
             )
         } else {

@@ -5,6 +5,7 @@ use std::fmt;
 use archive::{HistoryId, RestoredKeyspace, Target};
 
 use super::node_backup::hex;
+use crate::advice::quote;
 
 /// A `synod backup` command.
 #[derive(Clone)]
@@ -108,16 +109,8 @@ fn option_name(word: &str) -> &str {
 
 impl fmt::Display for PrintedCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "synod backup {}", self.subcommand)?;
-        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:,=+@%".contains(letter);
-        for word in &self.arguments {
-            if !word.is_empty() && word.chars().all(is_plain) {
-                write!(f, " {word}")?;
-            } else {
-                write!(f, " '{}'", word.replace('\'', r"'\''"))?;
-            }
-        }
-        Ok(())
+        write!(f, "synod backup {subcommand}", subcommand = self.subcommand)?;
+        self.arguments.iter().try_for_each(|word| write!(f, " {}", quote(word)))
     }
 }
 

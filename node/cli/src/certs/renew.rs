@@ -10,8 +10,9 @@ use serde_json::json;
 
 use super::loaded::{ClusterReport, OUTDATED};
 use super::{abbreviate, parse_node};
+use crate::advice::quote;
 use crate::init::membership::MembershipOptions;
-use crate::output::{format_warnings, print_result};
+use crate::output::{format_warnings, print_result_with_advice};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -84,13 +85,13 @@ pub(super) fn run(args: RenewArgs) -> Result<()> {
             "Renewed {} for {days} days, with the same key. The directory has no certificates of nodes.",
             file.display()
         );
-        print_result(
+        print_result_with_advice(
             text + &format_warnings(&warnings),
             json!({ "nodes": [], "days": args.days, "removed": removed, "warnings": warnings }),
         );
         return Ok(());
     }
-    warnings.extend(describe_other_cas(&directory, &args.dir));
+    warnings.extend(describe_other_cas(&directory, &args.dir, &args.membership));
     let (mut text, mut nodes) = (format!("Renewed for {} days, with new keys:\n", args.days), Vec::new());
     for one in &renewed {
         let (certificate, key) = (one.files.certificate.to_string_lossy(), one.files.key.to_string_lossy());
@@ -105,8 +106,9 @@ pub(super) fn run(args: RenewArgs) -> Result<()> {
         );
     }
     text += "Copy each node's certificate, key and ca.pem to its machine. A running node loads them within seconds.\n";
-    text += &format!("To check that: synod certs status --dir {}", args.dir.display());
-    print_result(
+    let (dir, flags) = (args.dir.to_string_lossy(), args.membership.nodes.format_flags());
+    text += &format!("To check that: synod certs status --dir {}{flags}", quote(&dir));
+    print_result_with_advice(
         text + &format_warnings(&warnings),
         json!({ "nodes": nodes, "days": args.days, "removed": removed, "warnings": warnings }),
     );
@@ -125,12 +127,10 @@ fn check_members(options: &MembershipOptions, directory: &mut ClusterDirectory) 
 }
 
 /// Warns of the CAs that the nodes trust once they get these files. An administrator may have removed them there.
-fn describe_other_cas(directory: &ClusterDirectory, dir: &Path) -> Vec<String> {
+fn describe_other_cas(directory: &ClusterDirectory, dir: &Path, options: &MembershipOptions) -> Vec<String> {
     if !matches!(directory.rotation(), Ok(None)) {
-        let dir = dir.display();
-        return vec![format!(
-            "a CA rotation is unfinished: synod certs rotate-ca --dir {dir}"
-        )];
+        let next = super::rotate::next_command(dir, &options.nodes);
+        return vec![format!("a CA rotation is unfinished: {next}")];
     }
     let others = match directory.find_other_cas() {
         Ok(others) => others,

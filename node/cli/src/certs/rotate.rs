@@ -1,7 +1,7 @@
 //! `synod certs rotate-ca`: takes the next step of a CA rotation, if the nodes have completed the last one.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail, ensure};
 use layout::{ClusterDirectory, Rotation, RotationStep};
@@ -11,8 +11,9 @@ use serde_json::json;
 use super::abbreviate;
 use super::loaded::{ClusterReport, OUTDATED};
 use super::readiness::RotationKeys;
+use crate::advice::quote;
 use crate::init::membership::DirectoryEndpoints;
-use crate::output::{format_warnings, print_result};
+use crate::output::{format_warnings, print_result_with_advice};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -76,6 +77,12 @@ pub(super) fn run(args: &RotateArgs) -> Result<()> {
     let changed = directory.apply_rotation(&rotation)?;
     args.print_step(&directory, &rotation, &changed, &warnings);
     Ok(())
+}
+
+/// Returns the command for the next step. It skips no node or client, because each step needs that decision anew.
+pub(super) fn next_command(dir: &Path, nodes: &DirectoryEndpoints) -> String {
+    let (dir, flags) = (dir.to_string_lossy(), nodes.format_flags());
+    format!("synod certs rotate-ca --dir {}{flags}", quote(&dir))
 }
 
 impl RotateArgs {
@@ -157,10 +164,11 @@ impl RotateArgs {
         }
         bail!(
             "step {} of the rotation is not complete, so nothing is changed:\n{}\nIf a node lacks its files, copy its \
-             ca.pem, node.pem and node.key from {} to its machine. Repeat the command after a few seconds",
+             ca.pem, node.pem and node.key from {} to its machine. Repeat the command after a few seconds: {}",
             step as u8,
             obstacles.join("\n"),
-            self.dir.display()
+            self.dir.display(),
+            next_command(&self.dir, &self.nodes)
         )
     }
 
@@ -191,7 +199,7 @@ impl RotateArgs {
             ),
         };
         let changed = Vec::from_iter(changed.iter().map(|path| path.to_string_lossy()));
-        let next = format!("synod certs rotate-ca --dir {}", self.dir.display());
+        let next = next_command(&self.dir, &self.nodes);
         let key_id = rotation.new.key_id();
         let text = format!(
             "Step {number} of 3: {done}. The new CA has the key {}. Wrote:\n  {}\n\
@@ -202,7 +210,7 @@ impl RotateArgs {
         let json = json!({
             "step": number, "complete": false, "key_id": key_id, "files": changed, "next": next, "warnings": warnings,
         });
-        print_result(text + &format_warnings(warnings), json);
+        print_result_with_advice(text + &format_warnings(warnings), json);
     }
 }
 
@@ -217,7 +225,7 @@ fn print_completion(directory: &ClusterDirectory, warnings: &[String]) {
          If the old key has leaked, check the members, and replace the admin tokens (docs/operating/certificates.md).",
         directory.ca_file().display()
     );
-    print_result(
+    print_result_with_advice(
         text + &format_warnings(warnings),
         json!({ "step": RotationStep::RemoveOld as u8, "complete": true, "files": [], "warnings": warnings }),
     );

@@ -16,7 +16,7 @@ use time::OffsetDateTime;
 use super::abbreviate;
 use super::loaded::ClusterReport;
 use crate::init::membership::DirectoryEndpoints;
-use crate::output::print_result;
+use crate::output::print_result_with_advice;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -74,13 +74,12 @@ pub(super) fn run(args: &StatusArgs) -> Result<()> {
         .transpose()?
         .flatten();
     let step = rotation.map(|rotation| rotation.step as u8);
-    if let Some(dir) = args.dir.as_ref().map(|dir| dir.display()) {
+    if let Some(dir) = &args.dir {
+        let (next, dir) = (super::rotate::next_command(dir, &args.nodes), dir.display());
         notes.extend(is_current.then(|| format!("All members have loaded the peer certificates and CAs of {dir}.")));
-        notes.extend(
-            step.map(|step| format!("A CA rotation is at step {step} of 3: synod certs rotate-ca --dir {dir}")),
-        );
+        notes.extend(step.map(|step| format!("A CA rotation is at step {step} of 3: {next}")));
     }
-    print_result(
+    print_result_with_advice(
         format!("{}\n{}", table.build().with(Style::sharp()), notes.join("\n")),
         json!({ "nodes": nodes, "failures": report.failures, "rotation_step": step }),
     );

@@ -1,5 +1,6 @@
 //! Asks a running cluster for its members, for the commands that work on the directory of `synod init`.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
@@ -11,6 +12,8 @@ use layout::ClusterDirectory;
 use quorum::Configuration;
 use settings::parse_duration;
 use status::NodeStatus;
+
+use crate::advice::quote;
 
 /// How a command finds out which nodes of the directory are members.
 #[derive(Debug, Args)]
@@ -58,6 +61,23 @@ impl MembershipOptions {
 }
 
 impl DirectoryEndpoints {
+    /// Returns the given endpoints and TLS options as flags to append to a command.
+    pub(crate) fn format_flags(&self) -> String {
+        let (trust, endpoints) = (&self.trust, self.endpoints.join(","));
+        let file = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
+        let switch = |value: Option<bool>| value.map(|value| value.to_string());
+        let flags = [
+            ("--endpoints ", (!endpoints.is_empty()).then_some(endpoints)),
+            ("--cacert ", file(&trust.cacert)),
+            ("--cert ", file(&trust.cert)),
+            ("--key ", file(&trust.key)),
+            ("--insecure-skip-tls-verify=", switch(trust.insecure_skip_tls_verify)),
+            ("--insecure-transport=", switch(trust.insecure_transport)),
+        ];
+        let given = flags.into_iter();
+        String::from_iter(given.filter_map(|(flag, value)| Some(format!(" {flag}{}", quote(&value?)))))
+    }
+
     /// Combines the given endpoints and TLS options with those of the directory.
     pub(crate) fn resolve(&self, directory: Option<&ClusterDirectory>) -> Endpoints {
         let access = directory.map(ClusterDirectory::admin_access).unwrap_or_default();

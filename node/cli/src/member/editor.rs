@@ -129,8 +129,8 @@ impl MemberEditor<'_> {
             }
             anyhow!(
                 "the quorum system {} would not fit the new members: {faults}. Change both together with --system, or \
-                 exchange voters with `synod member promote NEW --remove OLD`. With a survival goal (synod keyspace \
-                 goal), the system follows the members by itself",
+                 exchange voters with `synod member promote NEW --remove OLD`. With a survival goal (`synod keyspace \
+                 goal`), the system follows the members by itself",
                 self.current.spec(),
             )
         })

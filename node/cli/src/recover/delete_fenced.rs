@@ -9,7 +9,7 @@ use client::admin::{AdminClient, calls};
 use control::verdict::FencedMember;
 use settings::keyspace::DEFAULT;
 
-use crate::output::print_result;
+use crate::output::print_result_with_advice;
 
 pub(super) fn run(mut client: AdminClient, request: &DeleteFencedRequest) -> Result<()> {
     let (response, nodes) = (client.send(&calls::delete_fenced(request))?, request.nodes.join(","));
@@ -35,7 +35,7 @@ pub(super) fn run(mut client: AdminClient, request: &DeleteFencedRequest) -> Res
     } else {
         format!("Nothing was deleted. The recovery has lost no acknowledged write. To delete this data:\n  {command}")
     });
-    print_result(lines.join("\n"), &response);
+    print_result_with_advice(lines.join("\n"), &response);
     Ok(())
 }
 

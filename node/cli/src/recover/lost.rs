@@ -9,7 +9,7 @@ use settings::keyspace::DEFAULT;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use crate::output::{fail, print_result};
+use crate::output::{fail, print_result_with_advice};
 
 pub(super) fn run(mut client: AdminClient, request: &RecoverRequest) -> ExitCode {
     let response = match client.send(&calls::recover(request)) {
@@ -21,7 +21,7 @@ pub(super) fn run(mut client: AdminClient, request: &RecoverRequest) -> ExitCode
         consequences(&response),
         next_steps(request, &response),
     ];
-    print_result(lines.concat().join("\n"), &response);
+    print_result_with_advice(lines.concat().join("\n"), &response);
     let mut code = ExitCode::SUCCESS;
     for keyspace in &response.keyspaces {
         if let Some(problem) = &keyspace.problem {

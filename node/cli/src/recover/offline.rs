@@ -15,7 +15,7 @@ use storage::{DirectoryStatus, Store};
 
 use crate::backup_summary::summary_json;
 use crate::environment::environment;
-use crate::output::{fail, invalid_usage, print_result};
+use crate::output::{fail, invalid_usage, print_result_with_advice};
 
 /// The arguments of `synod recover --from`.
 pub(super) struct Arguments {
@@ -31,7 +31,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     if !arguments.accepted {
         let error = anyhow!(
             "this decides about writes whose outcome is unknown, and may lose acknowledged ones. Use --unsafe to accept \
-             that; synod recover --help names the alternatives."
+             that; `synod recover --help` names the alternatives."
         );
         return invalid_usage("recover", error);
     }
@@ -58,7 +58,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
                 "possible_loss_after_revision": slots.possible_loss_after,
                 "next": next,
             });
-            print_result(format!("{}{next}", slots.text()), json);
+            print_result_with_advice(format!("{}{next}", slots.text()), json);
             ExitCode::SUCCESS
         }
         Err(reason) => {

@@ -54,7 +54,9 @@ impl RestorePolicy {
             .or(size_limit.map(u64::from))
             .is_some_and(|limit| limit <= steps.stored_bytes)
         {
-            eprintln!("warning: the data exceeds the size limit, so clients cannot add more: see synod keyspace limit");
+            eprintln!(
+                "warning: the data exceeds the size limit, so clients cannot add more: see `synod keyspace limit`"
+            );
         }
         Ok(RestorePolicy {
             own_client_ca,
@@ -83,7 +85,9 @@ impl RestorePolicy {
             );
             // A cluster with an older node cannot store the limit, but must be able to get the data back.
             if let Err(error) = send(KeyspaceRequest::SizeLimit { name, bytes }, note) {
-                eprintln!("warning: the size limit of {limit} bytes is not restored (synod keyspace limit): {error:#}");
+                eprintln!(
+                    "warning: the size limit of {limit} bytes is not restored (`synod keyspace limit`): {error:#}"
+                );
             }
         }
         Ok(())

@@ -65,7 +65,8 @@ impl PromotionHint {
 
 impl fmt::Display for PromotionHint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let command = &self.command;
+        let system = if self.needs_system { " --system SYSTEM" } else { "" };
+        let command = format!("{}{system}", self.command);
         match &self.learners[..] {
             [name] => write!(f, "{name} is a learner; if it should vote, run `{command}`")?,
             names => write!(
@@ -75,7 +76,7 @@ impl fmt::Display for PromotionHint {
             )?,
         }
         if self.needs_system {
-            f.write_str(" with a --system that fits the new voters")?;
+            f.write_str(" with a system that fits the new voters")?;
         }
         if !self.unavailable.is_empty() {
             write!(f, "; left out while unavailable: {}", self.unavailable.join(", "))?;
@@ -128,7 +129,10 @@ mod tests {
         let lagging = hint(|status| _ = status.abstaining.insert(4, Abstention::CatchingUp));
         assert_eq!(lagging.as_deref(), Some(expected));
         let fixed = hint_at("h:1", "counts 2/2", GROWN, |_| {}).expect("a hint");
-        assert_eq!(fixed, format!("{expected} with a --system that fits the new voters"));
+        assert!(
+            fixed.ends_with("promote n4 n5 n6 --system SYSTEM` with a system that fits the new voters"),
+            "{fixed}"
+        );
     }
 
     #[test]

@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use client::survey::availability::Availability;
 use client::survey::keyspaces::{GOAL_UNMET, KeyspaceHealth, KeyspaceSummary};
 use client::survey::verdict::VerdictError;
-use control::verdict::{Compliance, ExpiryLevel, LinkVerdict, State, Verdict};
+use control::verdict::{CertificateKind, Compliance, ExpiryLevel, LinkVerdict, State, Verdict};
 use quorum::{Member, NodeId};
 
 /// Returns the first line, and the lines on links, certificates and zones. `availability` must describe the same verdict.
@@ -76,8 +76,18 @@ fn describe_tls(verdict: &Verdict) -> String {
             certificate.summary
         );
     }
+    let expires = |kinds: &[CertificateKind]| verdict.expiring_certificates.iter().any(|it| kinds.contains(&it.kind));
     if !text.is_empty() {
-        text += "\nTo renew certificates, see `synod certs renew --help` and docs/operating/certificates.md";
+        text += "\nTo renew certificates, see docs/operating/certificates.md";
+    }
+    if expires(&[CertificateKind::Ca]) {
+        text += ". For those from `synod init`: synod certs renew --dir DIR --ca";
+    } else if expires(&[
+        CertificateKind::Node,
+        CertificateKind::ClientTls,
+        CertificateKind::HttpTls,
+    ]) {
+        text += ". For those from `synod init`: synod certs renew --dir DIR";
     }
     for url in &verdict.url_mismatches {
         text += &format!(

@@ -19,7 +19,9 @@ impl RequestError {
             RequestError::ChangeInProgress => "Try again when it has finished",
             RequestError::PeerUnchecked(_) => "Try again. If this lasts, read that node's log, or stop it",
             RequestError::StateIncomplete | RequestError::ChangeLockLost => "Try again, or use another node",
-            RequestError::OutsidePlacement(_) => "To add the node's region: synod keyspace place",
+            RequestError::OutsidePlacement(_) => {
+                "To add the node's region: synod keyspace place NAME --regions REGIONS"
+            }
             RequestError::Refused(RejectionReason::Change(objection)) => advice_for(objection),
             RequestError::Refused(RejectionReason::NoLeader | RejectionReason::NoQuorum) => {
                 "Bring back the nodes that `synod status` names. If their disks are lost, see `synod recover`"

@@ -55,7 +55,7 @@ enum UpdateError {
 
 /// Starts a task for each advertised value, so that one that is rejected does not hold up the other.
 pub(crate) fn start(settings: &Settings, logs: &ClusterLogs, others: &OtherKeyspaces) {
-    tokio::spawn(peer_address::AddressCheck::new(settings, logs.clone()).run());
+    tokio::spawn(peer_address::AddressCheck::new(settings, logs.clone()).run(others.address_warning.clone()));
     let (settings, logs, others) = (settings.advertise.clone(), logs.clone(), others.clone());
     if let Some(url) = settings.client_url.clone() {
         tokio::spawn(record_client_url(logs.clone(), others.clone(), url));

@@ -202,6 +202,9 @@ async fn status(State(pages): State<Arc<AdminState>>) -> Response {
         {
             Arc::make_mut(&mut node).drain_access_error = Some(error.to_string());
         }
+        if let Some(warning) = (pages.others.as_ref()).and_then(|others| others.address_warning.current(&node)) {
+            Arc::make_mut(&mut node).address_error = Some(warning);
+        }
         Json(StatusResponse {
             node: &node,
             recent: pages.recent.summary(),
@@ -393,6 +396,7 @@ mod tests {
             throttle: KeyspaceThrottle::new(&Registry::new()),
             gateway: Router::new().route("/v3/kv/range", post(async || "keys")),
             others: Some(OtherKeyspaces {
+                address_warning: crate::advertise::peer_address::AddressWarning::default(),
                 directory: KeyspaceDirectory::default(),
                 present: Arc::default(),
                 node: quorum::NodeId(3),

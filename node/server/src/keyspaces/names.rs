@@ -93,7 +93,7 @@ impl KeyspaceResolver for HostResolver {
     fn rejection(&self, name: &str) -> RequestRejection {
         match self.directory.find(name) {
             Some(Err(UnservedReason::Deleted)) => RequestRejection::not_found(&format!(
-                "the keyspace {name} is deleted; until it is erased, synod keyspace undelete {name} restores it"
+                "the keyspace {name} is deleted; until it is erased, `synod keyspace undelete {name}` restores it"
             )),
             Some(Err(reason @ UnservedReason::PlacedElsewhere { .. })) => RequestRejection::placed_elsewhere(&format!(
                 "this node does not serve the keyspace {name}, try another node: {reason}"
@@ -102,7 +102,7 @@ impl KeyspaceResolver for HostResolver {
                 "this node does not serve the keyspace {name}, try another node: {reason}"
             )),
             None if self.is_known_absent(name) => RequestRejection::not_found(&format!(
-                "there is no keyspace \"{name}\" in this cluster; synod keyspace list shows all"
+                "there is no keyspace \"{name}\" in this cluster; `synod keyspace list` shows all"
             )),
             _ if self.is_removed() => RequestRejection::unavailable(&format!(
                 "this node does not serve the keyspace {name}, try another node: it was removed from the cluster"

@@ -23,6 +23,10 @@ pub(super) struct LiveKeyspace<'a> {
 }
 
 impl<'a> LiveKeyspace<'a> {
+    pub(super) fn name(&self) -> &str {
+        self.sender.name
+    }
+
     /// Fails unless the keyspace serves clients, and the cluster supports rollbacks.
     pub(super) fn open(name: &'a str, admin: &'a AdminTarget) -> Result<LiveKeyspace<'a>> {
         let nodes = admin.nodes();

@@ -126,7 +126,11 @@ impl RollbackPlan {
         // Above the limit, the next write of a client would raise the alarm in the middle of the rollback.
         if let Some(limit) = status.size_limit.filter(|limit| *limit < total) {
             let (total, limit) = (ByteSize(total), ByteSize(limit));
-            bail!("the store would have {total}, and its size limit is {limit}: raise it with synod keyspace limit");
+            bail!(
+                "the store would have {total}, and its size limit is {limit}: raise it with \
+                 synod keyspace limit {} --bytes SIZE",
+                keyspace.name()
+            );
         }
         Ok(keyspace.read_limits()?.capacity.check(journal + stored, total)?)
     }

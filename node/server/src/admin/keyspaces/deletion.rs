@@ -193,7 +193,7 @@ impl KeyspaceAdmin {
         };
         Some(format!(
             "{cause}. Members that are cut off may serve it until they learn of the deletion, and their writes are lost: keep clients \
-             away from them. To save what is left, before it is erased: synod recover --keyspace {name} (see its --help)"
+             away from them. To save what is left, before it is erased: `synod recover --keyspace {name}` (see its --help)"
         ))
     }
 

@@ -167,7 +167,8 @@ fn check_same_placement(row: &Keyspace, wanted: &InitialPlacement) -> Result<(),
         return Ok(());
     }
     Err(KeyspaceError::permanent(format!(
-        "{0} already exists, with other regions or another backup. Choose another name, or change it: synod keyspace place {0}",
+        "{0} already exists, with other regions or another backup. Choose another name, or change it: \
+         synod keyspace place {0} --regions REGIONS",
         row.name
     )))
 }

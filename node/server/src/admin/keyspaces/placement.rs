@@ -278,7 +278,7 @@ fn check_regions(regions: &[String], cluster: &Configuration) -> Result<BTreeSet
     let may_lead = |member: &Member| member.role.leads() && checked.contains(&member.region);
     if !checked.is_empty() && !cluster.members().iter().any(may_lead) {
         return Err(KeyspaceError::permanent(
-            "no node in these regions may lead: add a region, or make one of their nodes a voter (synod member promote)",
+            "no node in these regions may lead: add a region, or make one of their nodes a voter (synod member role NODE voter)",
         ));
     }
     Ok(checked)

@@ -1,0 +1,90 @@
+//! How a message writes a command, so that both a shell and [`find_commands`] can read it.
+//!
+//! A command begins with the word `synod`. In backticks, it ends with them. Otherwise it ends with its line, before a
+//! parenthesis, an ellipsis or two spaces, or at a word that ends in `.`, `,`, `;` or `:`. `&&` separates commands.
+//! Single quotes and backslashes work as in a shell.
+
+use std::borrow::Cow;
+
+const PROGRAM: &str = "synod ";
+
+/// The words that stand for values that the administrator must fill in.
+const PLACEHOLDERS: [&str; 18] = [
+    "DATA_DIR",
+    "DIR",
+    "FILE",
+    "HOST",
+    "HOST:PORT",
+    "MEMBER",
+    "NAME",
+    "NEW",
+    "NODE",
+    "NODES",
+    "OLD",
+    "REGION",
+    "REGIONS",
+    "SIZE",
+    "SYSTEM",
+    "THIS",
+    "URL",
+    "ZONE",
+];
+
+/// A place where a line names a command.
+#[derive(Debug)]
+pub(super) struct NamedCommand {
+    /// The words after `synod`, without quoting.
+    pub(super) arguments: Vec<String>,
+    /// Whether it is in backticks. Only then may it be incomplete.
+    #[cfg_attr(not(test), expect(dead_code, reason = "only the test of all messages needs it"))]
+    pub(super) is_in_backticks: bool,
+}
+
+/// Returns the commands that a line names, in their order.
+pub(super) fn find_commands(line: &str) -> impl Iterator<Item = NamedCommand> {
+    line.match_indices(PROGRAM).filter_map(|(start, _)| {
+        let (before, after) = (&line[..start], &line[start + PROGRAM.len()..]);
+        let is_in_backticks = before.matches('`').count() % 2 == 1;
+        (before.is_empty() || before.ends_with([' ', '`', '('])).then(|| NamedCommand {
+            arguments: split_arguments(after, is_in_backticks),
+            is_in_backticks,
+        })
+    })
+}
+
+/// Splits `text` into words, up to the end of the command.
+fn split_arguments(text: &str, is_in_backticks: bool) -> Vec<String> {
+    let (mut words, mut word) = (Vec::new(), None::<String>);
+    let mut letters = text.split(" ...").next().unwrap_or_default().chars().peekable();
+    while let Some(letter) = letters.next() {
+        let ends_word = letters.peek().is_none_or(|next| matches!(next, ' ' | ')'));
+        let is_directory = letter == '.' && word.as_ref().is_none_or(|word| word == "." || word.ends_with('/'));
+        match letter {
+            '`' | '(' | ')' | '&' | '|' | '>' => break,
+            '.' | ',' | ';' | ':' if ends_word && !is_in_backticks && !is_directory => break,
+            ' ' if letters.peek() == Some(&' ') => break,
+            ' ' => words.extend(word.take()),
+            '\'' => (word.get_or_insert_default()).extend(letters.by_ref().take_while(|letter| *letter != '\'')),
+            '\\' => word.get_or_insert_default().extend(letters.next()),
+            _ => word.get_or_insert_default().push(letter),
+        }
+    }
+    words.extend(word);
+    words
+}
+
+/// Returns the placeholder that an argument consists of, or that begins its path, file name or list.
+pub(super) fn find_placeholder(argument: &str) -> Option<&'static str> {
+    let stem = argument.split(['/', '.', ',']).next()?;
+    PLACEHOLDERS.into_iter().find(|placeholder| *placeholder == stem)
+}
+
+/// Quotes an argument, if it needs that.
+pub(crate) fn quote(argument: &str) -> Cow<'_, str> {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:,=+@%".contains(letter);
+    if !argument.is_empty() && argument.chars().all(is_plain) && !argument.ends_with(['.', ',', ':']) {
+        Cow::Borrowed(argument)
+    } else {
+        Cow::Owned(format!("'{}'", argument.replace('\'', r"'\''")))
+    }
+}
