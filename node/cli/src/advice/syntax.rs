@@ -55,14 +55,18 @@ pub(super) fn find_commands(line: &str) -> impl Iterator<Item = NamedCommand> {
 /// Splits `text` into words, up to the end of the command.
 fn split_arguments(text: &str, is_in_backticks: bool) -> Vec<String> {
     let (mut words, mut word) = (Vec::new(), None::<String>);
-    let mut letters = text.split(" ...").next().unwrap_or_default().chars().peekable();
+    let mut letters = text.chars();
     while let Some(letter) = letters.next() {
-        let ends_word = letters.peek().is_none_or(|next| matches!(next, ' ' | ')'));
-        let is_directory = letter == '.' && word.as_ref().is_none_or(|word| word == "." || word.ends_with('/'));
+        let rest = letters.as_str();
+        let ends_word = rest.is_empty() || rest.starts_with([' ', ')']);
+        // The dots of a path such as `..` end no sentence.
+        let is_directory = letter == '.'
+            && word.as_ref().is_none_or(|word| word == "." || word.ends_with('/'))
+            && (rest.is_empty() || rest.starts_with(" -"));
         match letter {
             '`' | '(' | ')' | '&' | '|' | '>' => break,
             '.' | ',' | ';' | ':' if ends_word && !is_in_backticks && !is_directory => break,
-            ' ' if letters.peek() == Some(&' ') => break,
+            ' ' if rest.starts_with(' ') || rest.starts_with("...") => break,
             ' ' => words.extend(word.take()),
             '\'' => (word.get_or_insert_default()).extend(letters.by_ref().take_while(|letter| *letter != '\'')),
             '\\' => word.get_or_insert_default().extend(letters.next()),

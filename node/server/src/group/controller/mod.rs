@@ -165,7 +165,7 @@ fn warn_of_learners(view: &LeaderView, warned_epochs: &mut Option<(Epoch, Epoch)
         warn!(
             member = learner.name,
             system = %present.spec(),
-            "a voter of the cluster stays a learner in this keyspace, whose quorum system has no place for it: synod quorum apply --keyspace {name}"
+            "a voter of the cluster stays a learner in this keyspace, whose quorum system has no place for it: synod quorum apply --keyspace {name} --system SYSTEM"
         );
     }
 }
