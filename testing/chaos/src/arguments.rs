@@ -10,6 +10,7 @@ use clap::{Parser, ValueEnum};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
+use crate::lifetime::{self, LifetimePlan, Procedure};
 use crate::plan::RoundPlan;
 use crate::report::ChaosReport;
 use crate::round::{RoundConfig, run_round};
@@ -43,6 +44,7 @@ Examples:
   synod-chaos --seed 17 --rounds 1         the plan of seed 17: the same faults in the same order
   synod-chaos --quorum-changes 100         nine nodes, with a kill -9 during each change
   synod-chaos --verdicts 200               ten keyspaces must survive what the cluster says they survive
+  synod-chaos --lifetime 60                one cluster, administered through the commands of the manual
   synod-chaos --minutes 60 -o json
 
 Exit codes: 0 no violation; 1 a violation, with the path of its history; 2 the test could not run; 130 interrupted."
@@ -64,7 +66,7 @@ pub(crate) struct Arguments {
     /// The binary to test [default: synod in the directory of this binary]
     #[arg(long, value_name = "FILE")]
     synod: Option<PathBuf>,
-    /// Run about half of the nodes with this binary of an earlier release
+    /// Run about half of the nodes with this binary of an earlier release; with --lifetime, all until they are upgraded
     #[arg(long, value_name = "FILE", value_parser = |path: &str| std::fs::canonicalize(path))]
     old: Option<PathBuf>,
     /// Enable local reads in all rounds, instead of half of them
@@ -83,6 +85,14 @@ pub(crate) struct Arguments {
     /// random administrative commands
     #[arg(long, value_name = "N", conflicts_with_all = ["minutes", "placements", "quorum_changes"])]
     verdicts: Option<NonZeroU64>,
+    /// Instead of the other faults, run this many administrative procedures on one cluster, and follow its advice
+    #[arg(long, value_name = "N", conflicts_with_all = [
+        "minutes", "read_everywhere", "placements", "partial_partitions", "quorum_changes", "verdicts", "sabotage",
+    ])]
+    lifetime: Option<NonZeroU64>,
+    /// With --lifetime: leave out these procedures, separated by commas
+    #[arg(long, value_name = "PROCEDURE", value_delimiter = ',', requires = "lifetime")]
+    without: Vec<Procedure>,
     /// The output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text")]
     output: OutputFormat,
@@ -93,7 +103,8 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(crate) fn execute(self) -> ExitCode {
-        let runtime = tokio::runtime::Runtime::new().context("cannot start the runtime");
+        let isolated = self.lifetime.map_or(Ok(()), |_| lifetime::enter_namespaces());
+        let runtime = isolated.and_then(|()| tokio::runtime::Runtime::new().context("cannot start the runtime"));
         match runtime.and_then(|runtime| runtime.block_on(self.run())) {
             Ok(code) => code,
             Err(error) => {
@@ -127,19 +138,7 @@ impl Arguments {
             };
             left -= fault_duration;
             let plan = self.plan(first.wrapping_add(run_round));
-            eprintln!(
-                "round {}, seed {}: {} nodes, {}, leases {}, {} clients{}{}{}",
-                run_round + 1,
-                plan.seed,
-                plan.initial_members,
-                plan.system,
-                plan.lease
-                    .map_or("off".to_owned(), |lease| format!("{} ms", lease.as_millis())),
-                plan.clients,
-                if plan.read_everywhere { ", local reads" } else { "" },
-                if plan.detours { "" } else { ", no detours" },
-                plan.goal.map_or(String::new(), |survive| format!(", goal {survive}"))
-            );
+            eprintln!("round {}, seed {}: {}", run_round + 1, plan.seed, plan.describe());
             self.run_round(&mut report, plan, fault_duration, &synod, interrupted.clone())
                 .await?;
             eprintln!(
@@ -176,6 +175,12 @@ impl Arguments {
         if let Some(failures) = self.verdicts {
             plan.enable_verdicts(failures.get());
         }
+        if let Some(procedures) = self.lifetime {
+            plan.enable_lifetime(LifetimePlan {
+                procedures: procedures.get(),
+                without: self.without.clone(),
+            });
+        }
         if self.partial_partitions {
             plan.enable_partial_partitions();
         }
@@ -205,7 +210,11 @@ impl Arguments {
             sabotage: self.sabotage,
             interrupted,
         };
-        match run_round(config).await {
+        let result = match config.plan.lifetime.clone() {
+            Some(plan) => lifetime::run(config, plan).await,
+            None => run_round(config).await,
+        };
+        match result {
             Ok(run_round) => {
                 let bad = !run_round.violations.is_empty();
                 let kept = (bad || self.dir.is_some()).then(|| directory.keep());

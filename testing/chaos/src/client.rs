@@ -9,14 +9,11 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::cluster::Cluster;
 use crate::key_history::{KeyHistory, KvClientAction};
-use crate::node_process::NodeState;
 use crate::sabotage::DeliberateBug;
-use crate::wire::{Connection, KvOutcome};
+use crate::wire::{KvOutcome, Target};
 
 /// The delay before a client tries another node, or asks the history again for an operation.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
-/// The maximum delay between a response and the next request.
-const MAX_THINK_TIME: Duration = Duration::from_millis(10);
 /// The share of calls that are cancelled unless they end within a random delay, and the maximum of that delay.
 const CANCELLED_PER_MILLE: u32 = 20;
 const MAX_CANCEL_DELAY: Duration = Duration::from_millis(50);
@@ -24,14 +21,15 @@ const MAX_CANCEL_DELAY: Duration = Duration::from_millis(50);
 /// Starts the clients. Each exits when the history has no more operations for it.
 pub(crate) fn start(
     history: &Arc<KeyHistory>,
-    cluster: &Arc<Cluster>,
+    target: &Arc<impl Target>,
     random: &mut Random,
-    sabotage: Option<DeliberateBug>,
+    sabotage: Option<(DeliberateBug, &Arc<Cluster>)>,
 ) -> JoinSet<()> {
     let mut clients = JoinSet::new();
-    for client in 1..=cluster.plan.clients {
-        let (history, cluster, random) = (history.clone(), cluster.clone(), random.fork());
-        clients.spawn(async move { run_client(client, &history, &cluster, random, sabotage).await });
+    for client in 1..=target.clients() {
+        let (history, target, random) = (history.clone(), target.clone(), random.fork());
+        let sabotage = sabotage.map(|(bug, cluster)| (bug, cluster.clone()));
+        clients.spawn(async move { run_client(client, &history, &*target, random, sabotage).await });
     }
     clients
 }
@@ -39,19 +37,16 @@ pub(crate) fn start(
 async fn run_client(
     client: u64,
     history: &KeyHistory,
-    cluster: &Cluster,
+    target: &impl Target,
     mut random: Random,
-    sabotage: Option<DeliberateBug>,
+    sabotage: Option<(DeliberateBug, Arc<Cluster>)>,
 ) {
     loop {
-        let mut nodes = cluster.nodes_in(&NodeState::MEMBERS);
-        nodes.retain(|node| cluster.plan.may_connect(client, *node));
-        let node: NodeId = *random.pick(&nodes);
-        let port = cluster.port(node);
-        let Some(mut link) = Connection::open(node.0, port).await else {
+        let Some(mut link) = target.connect(Some(client), &mut random).await else {
             tokio::time::sleep(RETRY_DELAY).await;
             continue;
         };
+        let node = NodeId(link.node);
         loop {
             let job = match history.begin(client, link.node, &mut random) {
                 KvClientAction::Do(job) => job,
@@ -61,14 +56,14 @@ async fn run_client(
                 }
                 KvClientAction::Finished => return,
             };
-            let outcome = match sabotage {
+            let outcome = match &sabotage {
                 None if random.chance(CANCELLED_PER_MILLE) => {
                     let delay = random.duration_between(Duration::ZERO, MAX_CANCEL_DELAY);
                     let outcome = tokio::time::timeout(delay, link.request(&job.request)).await;
                     outcome.unwrap_or_else(|_| KvOutcome::Unknown("cancelled".to_owned()))
                 }
                 None => link.request(&job.request).await,
-                Some(sabotage) => {
+                Some((sabotage, cluster)) => {
                     let outcome = link
                         .request(&sabotage.replace_request(&job.request, cluster, node))
                         .await;
@@ -89,7 +84,7 @@ async fn run_client(
                 tokio::time::sleep(RETRY_DELAY).await;
                 break;
             }
-            tokio::time::sleep(random.duration_between(Duration::ZERO, MAX_THINK_TIME)).await;
+            tokio::time::sleep(random.duration_between(Duration::ZERO, target.max_think_time())).await;
         }
     }
 }

@@ -22,6 +22,7 @@ use tonic::codegen::http::request::Builder;
 
 use crate::node_process::{DiskFault, NodeProcess, NodeState};
 use crate::plan::{CLUSTER, DOMAIN, KEYSPACE, MIGRATED_KEYSPACE, REGIONS, RoundPlan, TENANTS};
+use crate::wire::{Connection, Target};
 
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 /// A node asks its peers about the keyspaces that are placed elsewhere.
@@ -323,6 +324,27 @@ impl Cluster {
     }
 }
 
+impl Target for Cluster {
+    async fn connect(&self, client: Option<u64>, random: &mut Random) -> Option<Connection> {
+        let mut nodes = self.nodes_in(&NodeState::MEMBERS);
+        nodes.retain(|node| client.is_none_or(|client| self.plan.may_connect(client, *node)));
+        let node = *random.pick(&nodes);
+        Connection::open(node.0, self.port(node)).await
+    }
+
+    fn clients(&self) -> u64 {
+        self.plan.clients
+    }
+
+    fn max_think_time(&self) -> Duration {
+        Duration::from_millis(10)
+    }
+
+    fn has_mixed_versions(&self) -> bool {
+        self.plan.has_mixed_versions()
+    }
+}
+
 impl Drop for Cluster {
     fn drop(&mut self) {
         for process in &self.processes {
@@ -331,9 +353,14 @@ impl Drop for Cluster {
     }
 }
 
-/// Splits a command line at its spaces.
+/// Splits a command line at the spaces that are outside single quotes.
 pub(crate) fn split_arguments(command: &str) -> Vec<String> {
-    command.split_whitespace().map(str::to_owned).collect()
+    let parts = command.split('\'').enumerate();
+    let words = parts.flat_map(|(index, part)| match index % 2 {
+        0 => Vec::from_iter(part.split_whitespace()),
+        _ => vec![part],
+    });
+    words.map(str::to_owned).collect()
 }
 
 /// Returns the status of the healthy leader with the highest ballot.

@@ -10,12 +10,10 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::cluster::Cluster;
-use crate::node_process::NodeState;
 use crate::sabotage::DeliberateBug;
 use crate::watch_history::{LEASED_PREFIX, WatchHistory};
-use crate::wire::Connection;
 use crate::wire::lease::{HeldLock, is_lease_not_found};
+use crate::wire::{Connection, Target};
 
 const LEASE_CLIENTS: i64 = 5;
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -27,7 +25,7 @@ pub(crate) const LOCK_KEY: &str = "lock";
 /// Starts the clients. When `over` becomes true, each client stops and sends no more keep-alives.
 pub(crate) fn start(
     watches: &Arc<WatchHistory>,
-    cluster: &Arc<Cluster>,
+    target: &Arc<impl Target>,
     random: &mut Random,
     sabotage: Option<DeliberateBug>,
     over: &watch::Receiver<bool>,
@@ -36,7 +34,7 @@ pub(crate) fn start(
     for number in 1..=LEASE_CLIENTS {
         let holder = LeaseClient {
             watches: watches.clone(),
-            cluster: cluster.clone(),
+            target: target.clone(),
             sabotage,
         };
         let (random, mut over) = (random.fork(), over.clone());
@@ -51,13 +49,13 @@ pub(crate) fn start(
     holders
 }
 
-struct LeaseClient {
+struct LeaseClient<T> {
     watches: Arc<WatchHistory>,
-    cluster: Arc<Cluster>,
+    target: Arc<T>,
     sabotage: Option<DeliberateBug>,
 }
 
-impl LeaseClient {
+impl<T: Target> LeaseClient<T> {
     async fn run(&self, number: i64, mut random: Random) {
         // Lease IDs are never reused.
         for lease in (number..).step_by(LEASE_CLIENTS as usize) {
@@ -81,9 +79,7 @@ impl LeaseClient {
     /// Connects to a random node, retrying until one accepts.
     async fn connect(&self, random: &mut Random) -> Connection {
         loop {
-            let node = *random.pick(&self.cluster.nodes_in(&NodeState::MEMBERS));
-            let port = self.cluster.port(node);
-            if let Some(connect) = Connection::open(node.0, port).await {
+            if let Some(connect) = self.target.connect(None, random).await {
                 return connect;
             }
             tokio::time::sleep(RETRY_DELAY).await;
@@ -188,7 +184,7 @@ impl LeaseClient {
         if self.sabotage == Some(DeliberateBug::ReleasedLock) {
             let _ = connect.unlock(&held).await;
         }
-        if !self.cluster.plan.has_mixed_versions()
+        if !self.target.has_mixed_versions()
             && connect.exists(&held.key).await.is_ok_and(|exists| !exists)
             && connect.leases().await.is_ok_and(|leases| leases.contains(&lease))
         {

@@ -10,6 +10,7 @@
 //! | [`node_process`], [`cluster`] | one node; all nodes and the relay, which `testkit` starts |
 //! | [`faults`] | faults of the network, processes and keyspaces; administrative changes; drills of automatic actions |
 //! | [`client`], [`watcher`], [`lease_client`] | clients that read and write, that watch, and that hold leases and a lock |
+//! | [`workload`] | starts those clients, and checks their histories at the end |
 //! | [`wire`] | the clients' requests and responses |
 //! | [`key_history`] | the key-value history, and its checks: revision order, linearizability, exactly once |
 //! | [`watch_history`] | the history of watches, leases and locks, and its checks |
@@ -19,6 +20,7 @@
 //! | [`status_check`] | checks that `synod status` reports when writes do not work |
 //! | [`promise`] | the failures that the cluster says it survives |
 //! | [`round`] | the phases of a round: faults, recovery, final checks |
+//! | [`lifetime`] | a round in which one cluster goes through the manual's procedures |
 //! | [`sabotage`] | deliberate faults that the checks must detect |
 //! | [`report`], [`arguments`] | the output and the command line |
 //!
@@ -31,6 +33,7 @@ mod cluster;
 mod faults;
 mod key_history;
 mod lease_client;
+mod lifetime;
 mod node_monitor;
 mod node_process;
 mod plan;
@@ -44,6 +47,7 @@ mod tenant_history;
 mod watch_history;
 mod watcher;
 mod wire;
+mod workload;
 
 use std::process::ExitCode;
 

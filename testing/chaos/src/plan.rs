@@ -11,6 +11,8 @@ use quorum::NodeId;
 use quorum::goal::Survive;
 use test_common::random::{Random, RandomStream};
 
+use crate::lifetime::LifetimePlan;
+
 /// The clients' keyspace, in rounds where they do not use `default`.
 pub(crate) const KEYSPACE: &str = "orders";
 /// The keyspaces of the simulated tenants, which lose their quorums and are restored. They exist only in rounds where
@@ -59,8 +61,10 @@ pub(crate) struct RoundPlan {
     pub(crate) quorum_changes: Option<u64>,
     /// The number of failures, if the round consists only of the verdict drill.
     pub(crate) verdicts: Option<u64>,
+    /// The procedures, if the round is a lifetime drill.
+    pub(crate) lifetime: Option<LifetimePlan>,
     /// The binary of an earlier release, in rounds with mixed versions.
-    old_binary: Option<PathBuf>,
+    pub(crate) old_binary: Option<PathBuf>,
     /// For each region, whether its nodes share one zone, in rounds with zone labels.
     shared_zones: [bool; REGIONS.len()],
     round_trips: [[Duration; REGIONS.len()]; REGIONS.len()],
@@ -99,6 +103,7 @@ impl RoundPlan {
             partial_partitions: false,
             quorum_changes: None,
             verdicts: None,
+            lifetime: None,
             old_binary: None,
             round_trips,
             reluctance: [0, 1, 2].map(|region| if random.chance(500) { region } else { 0 }),
@@ -127,6 +132,11 @@ impl RoundPlan {
         (self.verdicts, self.in_keyspace, self.goal) = (Some(failures), false, None);
         (self.initial_members, self.clients, self.system) = (6, 0, "majority".to_owned());
         self.shared_zones = [false, false, true];
+    }
+
+    /// Makes the round a lifetime drill, which uses only the seed and the earlier release of this plan.
+    pub(crate) fn enable_lifetime(&mut self, lifetime: LifetimePlan) {
+        (self.lifetime, self.lease, self.read_everywhere) = (Some(lifetime), None, false);
     }
 
     /// Returns whether the cluster has keyspaces besides `default`.
@@ -161,6 +171,23 @@ impl RoundPlan {
         self.quorum_changes.is_none() || RoundPlan::region_index(node) == client as usize % REGIONS.len()
     }
 
+    /// Returns the main settings, as text.
+    pub(crate) fn describe(&self) -> String {
+        if let Some(lifetime) = &self.lifetime {
+            return format!("{} procedures", lifetime.procedures);
+        }
+        format!(
+            "{} nodes, {}, leases {}, {} clients{}{}{}",
+            self.initial_members,
+            self.system,
+            (self.lease).map_or("off".to_owned(), |lease| format!("{} ms", lease.as_millis())),
+            self.clients,
+            if self.read_everywhere { ", local reads" } else { "" },
+            if self.detours { "" } else { ", no detours" },
+            self.goal.map_or(String::new(), |survive| format!(", goal {survive}"))
+        )
+    }
+
     /// Returns the flags that reproduce this plan together with its seed, each after a space.
     pub(crate) fn flags(&self) -> String {
         let flags = [
@@ -170,6 +197,7 @@ impl RoundPlan {
             self.quorum_changes
                 .map(|changes| format!(" --quorum-changes {changes}")),
             self.verdicts.map(|failures| format!(" --verdicts {failures}")),
+            self.lifetime.as_ref().map(LifetimePlan::flags),
             self.old_binary
                 .as_ref()
                 .map(|binary| format!(" --old {}", binary.display())),

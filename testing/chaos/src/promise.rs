@@ -2,6 +2,7 @@
 //!
 //! The responses are parsed as a user's script would parse them. Nothing here knows about quorums.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorum::{Member, NodeId};
@@ -30,6 +31,22 @@ pub(crate) struct KeyspaceVerdict {
     pub(crate) name: String,
     pub(crate) state: State,
     pub(crate) tolerance: Option<Tolerance>,
+    pub(crate) voting: BTreeSet<u64>,
+    pub(crate) absent: Option<Vec<AbsentMember>>,
+    erased: Option<String>,
+}
+
+impl KeyspaceVerdict {
+    /// Returns whether all copies outside the keyspace's regions count as erased.
+    pub(crate) fn is_erased(&self) -> bool {
+        self.erased.as_deref() == Some("met")
+    }
+}
+
+/// A member that is down or does not vote.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct AbsentMember {
+    pub(crate) node: u64,
 }
 
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Deserialize)]

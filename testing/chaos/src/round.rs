@@ -8,7 +8,7 @@ use anyhow::Context;
 use quorum::NodeId;
 use test_common::random::{Random, RandomStream};
 use tokio::sync::watch;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinHandle;
 
 use crate::cluster::Cluster;
 use crate::faults::{
@@ -20,17 +20,15 @@ use crate::node_process::NodeState;
 use crate::plan::{RoundPlan, TENANTS};
 use crate::report::RoundResult;
 use crate::sabotage::DeliberateBug;
-use crate::watch_history::{LEASED_PREFIX, WatchHistory};
+use crate::watch_history::WatchHistory;
 use crate::wire::{Connection, StoredEntry};
-use crate::{client, lease_client, node_monitor, replica_check, status_check, watcher};
+use crate::workload::{RECOVERY, RECOVERY_TIMEOUT, Workload};
+use crate::{node_monitor, replica_check, status_check};
 
-/// The timeout for each step of the recovery. It tests whether the cluster recovers, not how fast.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 /// The number of operations that the recovered cluster must complete.
 const MIN_OPERATIONS_AFTER_RECOVERY: u64 = 50;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-const RECOVERY: &str = "a healed cluster works again";
 const EQUAL_CONTENTS: &str = "all members hold the same";
 
 /// The parameters of a round.
@@ -95,13 +93,8 @@ async fn run_with_clients(
     fault_phase_over: watch::Sender<bool>,
 ) -> anyhow::Result<()> {
     let (cluster, history) = (&context.cluster, &context.history);
-    let mut random = Random::new(config.plan.seed, RandomStream::Workload);
-    let mut clients = client::start(history, cluster, &mut random, config.sabotage);
-    let (let_go, forgotten) = watch::channel(false);
-    let mut random = Random::new(config.plan.seed, RandomStream::Leases);
-    let mut holders = lease_client::start(watches, cluster, &mut random, config.sabotage, &forgotten);
-    let mut random = Random::new(config.plan.seed, RandomStream::Watches);
-    let mut watchers = watcher::start(watches, cluster, &mut random, config.sabotage);
+    let sabotage = config.sabotage.map(|bug| (bug, cluster));
+    let mut workload = Workload::start(history, watches, cluster, config.plan.seed, sabotage);
     let checking_status = tokio::spawn(status_check::run(cluster.clone(), history.clone()));
     let faults = run_fault_phase(config, context).await?;
     fault_phase_over.send_replace(true);
@@ -109,26 +102,14 @@ async fn run_with_clients(
     let interrupted = *config.interrupted.borrow();
     if !interrupted && !history.has_violation() {
         await_recovery(faults, context).await?;
-        if !history.has_violation() {
-            history.finish();
-            await_clients(history, &mut clients, "keys were not read").await;
-            let_go.send_replace(true);
-            await_clients(history, &mut holders, "clients did not release their leases").await;
-        }
-        if !history.has_violation() {
-            await_lease_expiry(context).await;
-        }
+        workload.finish_operations().await;
         if !history.has_violation()
-            && let Some((revision, content)) = compare(context, watches).await
+            && let Some((revision, content)) = compare(context).await
         {
-            watches.set_final_revision(revision);
-            await_clients(history, &mut watchers, "not all events were delivered").await;
-            watches.check(&content);
+            workload.check(revision, &content).await;
         }
     }
-    for mut group in [clients, holders, watchers] {
-        group.shutdown().await;
-    }
+    workload.stop().await;
     if !interrupted && !history.has_violation() {
         replica_check::finish(context, config.synod).await?;
     }
@@ -254,38 +235,9 @@ async fn await_recovery(faults: Vec<InjectorTask>, context: &FaultContext) -> an
     Ok(())
 }
 
-/// Waits for a group of clients to finish. On timeout, reports a violation that begins with `missing`.
-async fn await_clients(history: &KeyHistory, clients: &mut JoinSet<()>, missing: &str) {
-    let all = async { while clients.join_next().await.is_some() {} };
-    if tokio::time::timeout(RECOVERY_TIMEOUT, all).await.is_err() {
-        let text = format!("{missing} within {RECOVERY_TIMEOUT:?} after everything was healed");
-        history.report_violation(Violation::new(RECOVERY, text));
-    }
-}
-
-/// Waits until all leases have expired, after all keep-alives have stopped.
-async fn await_lease_expiry(context: &FaultContext) {
-    let begun = Instant::now();
-    loop {
-        for node in context.cluster.nodes_in(&[NodeState::Up]) {
-            let port = context.cluster.port(node);
-            if let Some(link) = Connection::open(node.0, port).await
-                && link.leases().await.is_ok_and(|leases| leases.is_empty())
-            {
-                return;
-            }
-        }
-        if begun.elapsed() > RECOVERY_TIMEOUT {
-            let text = format!("leases without keep-alives did not end within {RECOVERY_TIMEOUT:?}");
-            return context.history.report_violation(Violation::new(RECOVERY, text));
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// Waits until all members are at the same slot, and compares their contents with each other and with the clients'
-/// history. Returns the store's revision and contents.
-async fn compare(context: &FaultContext, watches: &WatchHistory) -> Option<(i64, Vec<(String, StoredEntry)>)> {
+/// Waits until all members are at the same slot, and compares their contents with each other. Returns the store's
+/// revision and contents.
+async fn compare(context: &FaultContext) -> Option<(i64, Vec<(String, StoredEntry)>)> {
     let (cluster, history) = (&context.cluster, &context.history);
     let begun = Instant::now();
     loop {
@@ -317,11 +269,6 @@ async fn compare(context: &FaultContext, watches: &WatchHistory) -> Option<(i64,
                         history.report_violation(Violation::new(EQUAL_CONTENTS, text));
                     }
                 }
-                let leased = content
-                    .iter()
-                    .filter_map(|(key, _)| key.strip_prefix(LEASED_PREFIX)?.parse().ok());
-                leased.for_each(|lease| watches.on_key_read(lease, true));
-                history.compare(&content);
                 return Some((revision, content));
             }
         }

@@ -6,11 +6,9 @@ use std::time::Duration;
 use test_common::random::Random;
 use tokio::task::JoinSet;
 
-use crate::cluster::Cluster;
-use crate::node_process::NodeState;
 use crate::sabotage::DeliberateBug;
 use crate::watch_history::{LEASED_PREFIX, WatchHistory};
-use crate::wire::{Connection, WatchSpec, WatchStream, WatchUpdate};
+use crate::wire::{Target, WatchSpec, WatchStream, WatchUpdate};
 
 /// The idle time after which a watcher requests a progress notification. After the same time again it tries another
 /// node.
@@ -41,7 +39,7 @@ const fn all(previous: bool) -> WatchSpec {
 /// Starts the watchers. Each exits when it has all events.
 pub(crate) fn start(
     watches: &Arc<WatchHistory>,
-    cluster: &Arc<Cluster>,
+    target: &Arc<impl Target>,
     random: &mut Random,
     sabotage: Option<DeliberateBug>,
 ) -> JoinSet<()> {
@@ -53,8 +51,7 @@ pub(crate) fn start(
             watches: watches.clone(),
             sabotage,
         };
-        let (cluster, random) = (cluster.clone(), random.fork());
-        watchers.spawn(watcher.run(cluster, random));
+        watchers.spawn(watcher.run(target.clone(), random.fork()));
     }
     watchers
 }
@@ -67,12 +64,10 @@ struct Watcher {
 }
 
 impl Watcher {
-    async fn run(self, cluster: Arc<Cluster>, mut random: Random) {
+    async fn run(self, target: Arc<impl Target>, mut random: Random) {
         while let Some(next) = self.watches.next_revision(self.number) {
-            let node = *random.pick(&cluster.nodes_in(&NodeState::MEMBERS));
-            let port = cluster.port(node);
             let start = self.sabotage.map_or(next, |sabotage| sabotage.watch_start(next));
-            if let Some(link) = Connection::open(node.0, port).await
+            if let Some(link) = target.connect(None, &mut random).await
                 && let Some(stream) = WatchStream::open(&link, self.interest, start).await
             {
                 self.watches.count("watches begun");

@@ -82,6 +82,31 @@ fn keyspaces_survive_the_failures_that_the_cluster_allows() {
     assert!(total("kept") > 5, "{report:#}");
 }
 
+#[test]
+fn a_cluster_stays_as_its_administrator_asks_through_a_series_of_procedures() {
+    let _alone = serialize_tests();
+    let mut unshare = Command::new("unshare");
+    let isolated = unshare
+        .args(["--user", "--map-root-user", "--mount", "--net", "ip", "link"])
+        .output();
+    if !isolated.is_ok_and(|output| output.status.success()) {
+        eprintln!("LEFT OUT: the lifetime drill needs user namespaces, unshare and ip");
+        return;
+    }
+    let (output, report) = run(&["--lifetime", "12", "--seed", "11"]);
+    assert!(
+        output.status.success(),
+        "{}\n{report:#}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    let changes = report["changes"].as_object().expect("a map");
+    let done: u64 = changes.values().filter_map(|counts| counts["done"].as_u64()).sum();
+    assert!(
+        done >= 8 && report["operations_done"].as_u64() > Some(100),
+        "{report:#}"
+    );
+}
+
 /// One test for each kind of sabotage, with the properties that it may violate first.
 mod sabotage_is_detected {
     macro_rules! tests {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use base::polling::SPEEDUP_VARIABLE;
-use layout::{ClusterLayout, NodeLayout};
+use layout::{ClusterLayout, NodeLayout, Ports};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{Process, TIMEOUT, free_port, grpc, isolate_environment};
@@ -46,11 +46,21 @@ impl Member {
     pub(crate) fn create(layout: &ClusterLayout, node: &NodeLayout, dir: &Path, binary: &Path) -> io::Result<Member> {
         let settings = dir.join(format!("n{}.toml", node.member.node));
         fs::write(&settings, layout.format_settings(node))?;
-        Ok(Member {
-            node: node.member.node.0,
+        let ports = Ports {
             clients: node.listen.clients.port(),
             http: node.listen.http.port(),
             peers: node.listen.peers.port(),
+        };
+        Ok(Member::with_settings(node.member.node.0, ports, settings, binary))
+    }
+
+    /// Describes a node whose settings file the caller writes.
+    pub fn with_settings(node: u64, ports: Ports, settings: PathBuf, binary: &Path) -> Member {
+        Member {
+            node,
+            clients: ports.clients,
+            http: ports.http,
+            peers: ports.peers,
             arguments: Vec::new(),
             environment: Vec::new(),
             fast_polling: true,
@@ -58,7 +68,7 @@ impl Member {
             ulimit: None,
             child: None,
             settings,
-        })
+        }
     }
 
     /// Returns the node's whole log.

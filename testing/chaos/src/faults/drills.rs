@@ -18,7 +18,7 @@ use status::NodeStatus;
 use test_common::random::Random;
 use tokio::time::sleep;
 
-use super::FaultContext;
+use super::{DrillError, FaultContext};
 use crate::cluster::leader;
 use crate::key_history::Violation;
 use crate::node_process::NodeState;
@@ -70,19 +70,6 @@ impl JoinStep {
             JoinStep::CreatingDirectory => "self-join killed while it creates its directory",
             JoinStep::Serving => "self-join killed after its start",
         }
-    }
-}
-
-/// The reason why the drills end early.
-enum DrillError {
-    Violated(Violation),
-    /// The test itself cannot continue.
-    Failed(anyhow::Error),
-}
-
-impl From<anyhow::Error> for DrillError {
-    fn from(error: anyhow::Error) -> DrillError {
-        DrillError::Failed(error)
     }
 }
 

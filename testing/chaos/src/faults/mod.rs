@@ -21,7 +21,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::cluster::Cluster;
-use crate::key_history::KeyHistory;
+use crate::key_history::{KeyHistory, Violation};
 
 pub(crate) use admin::Administrator;
 pub(crate) use drills::Drills;
@@ -38,6 +38,25 @@ pub(crate) struct FaultContext {
     pub(crate) counters: Arc<FaultCounters>,
     /// Becomes true when the fault phase ends.
     pub(crate) over: watch::Receiver<bool>,
+}
+
+/// The reason why a drill ends early.
+pub(crate) enum DrillError {
+    Violated(Violation),
+    /// The test itself cannot continue.
+    Failed(anyhow::Error),
+}
+
+impl From<Violation> for DrillError {
+    fn from(violation: Violation) -> DrillError {
+        DrillError::Violated(violation)
+    }
+}
+
+impl From<anyhow::Error> for DrillError {
+    fn from(error: anyhow::Error) -> DrillError {
+        DrillError::Failed(error)
+    }
 }
 
 /// The numbers of faults, administrative changes and checked promises, by kind.

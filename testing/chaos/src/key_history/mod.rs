@@ -290,6 +290,12 @@ impl KeyHistory {
         self.lock().last_writes.get(&node).is_some_and(|sent| *sent > time)
     }
 
+    /// Removes and returns the first violation.
+    pub(crate) fn take_violation(&self) -> Option<Violation> {
+        let violations = &mut self.lock().violations;
+        (!violations.is_empty()).then(|| violations.remove(0))
+    }
+
     pub(crate) fn has_violation(&self) -> bool {
         !self.lock().violations.is_empty()
     }

@@ -13,6 +13,7 @@ use proto::etcdserverpb::response_op::Response as TxnOpResponse;
 use proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader, TxnRequest,
 };
+use test_common::random::Random;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
@@ -87,6 +88,21 @@ pub(crate) enum KvOutcome {
     Unknown(String),
 }
 
+/// The nodes that the clients use.
+pub(crate) trait Target: Send + Sync + 'static {
+    /// Connects to a random node. `client` is the number of a key-value client.
+    fn connect(&self, client: Option<u64>, random: &mut Random) -> impl Future<Output = Option<Connection>> + Send;
+
+    /// Returns the number of key-value clients.
+    fn clients(&self) -> u64;
+
+    /// Returns the maximum delay between a response and a key-value client's next request.
+    fn max_think_time(&self) -> Duration;
+
+    /// Returns whether some nodes run a release that gives no guarantees for cancelled calls.
+    fn has_mixed_versions(&self) -> bool;
+}
+
 /// A client's connection to one node.
 pub(crate) struct Connection {
     pub(crate) node: u64,
@@ -106,12 +122,15 @@ impl Connection {
         let endpoint = endpoint.origin(format!("http://{host}:{port}").parse().ok()?);
         let connected =
             tokio::time::timeout(CONNECT_TIMEOUT, endpoint.connect_timeout(CONNECT_TIMEOUT).connect()).await;
-        let channel = connected.ok()?.ok()?;
-        Some(Connection {
+        Some(Connection::new(node, connected.ok()?.ok()?))
+    }
+
+    pub(crate) fn new(node: u64, channel: Channel) -> Connection {
+        Connection {
             node,
             client: KvClient::new(channel.clone()),
             channel,
-        })
+        }
     }
 
     /// Sends a request, and waits for the response until the client's deadline.
