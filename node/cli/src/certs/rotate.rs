@@ -168,8 +168,18 @@ impl RotateArgs {
             step as u8,
             obstacles.join("\n"),
             self.dir.display(),
-            next_command(&self.dir, &self.nodes)
+            self.same_command()
         )
+    }
+
+    /// Returns this command with the flags that it needs to get as far as it has.
+    fn same_command(&self) -> String {
+        let nodes = self
+            .skip_node
+            .iter()
+            .map(|node| format!(" --skip-node {}", quote(node)));
+        let clients = if self.skip_clients { " --skip-clients" } else { "" };
+        next_command(&self.dir, &self.nodes) + &String::from_iter(nodes) + clients
     }
 
     fn print_step(
