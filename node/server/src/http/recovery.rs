@@ -98,6 +98,7 @@ impl IntoResponse for ExecutionError {
             | Self::Starting
             | Self::NotForwarded(_)
             | Self::Busy
+            | Self::Removed
             | Self::Request(_) => (StatusCode::SERVICE_UNAVAILABLE, FailureBody::refused(&self, true)),
             Self::Interrupted(_) => (StatusCode::GATEWAY_TIMEOUT, FailureBody::unknown(&self, true)),
             _ => (StatusCode::CONFLICT, FailureBody::refused(&self, false)),

@@ -71,6 +71,8 @@ pub(crate) enum ExecutionError {
     UnexpectedResponse,
     #[error(transparent)]
     Task(tokio::task::JoinError),
+    #[error("this node was removed from the cluster. Pass a member with --endpoints")]
+    Removed,
     #[error("node {0} is not a member, or a recovery has excluded it")]
     CallerExcluded(NodeId),
     #[error(transparent)]

@@ -15,6 +15,7 @@ impl RecoveryService {
         self: Arc<Self>,
         request: DeleteFencedRequest,
     ) -> Result<DeleteFencedResponse, ExecutionError> {
+        self.ensure_member()?;
         let cluster = self.cluster()?;
         let nodes = select_nodes(cluster.members(), &request.nodes)?;
         let (mut members, mut deletions) = (Vec::new(), Vec::new());

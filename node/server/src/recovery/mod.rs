@@ -68,6 +68,13 @@ impl RecoveryService {
         newest.ok_or(ExecutionError::Starting)
     }
 
+    /// Fails on a removed node, whose calls the members would refuse. The command then tries its next endpoint.
+    fn ensure_member(&self) -> Result<(), ExecutionError> {
+        let me = NodeId(self.logs.default.status().node);
+        let is_member = self.cluster()?.member(me).is_some();
+        is_member.then_some(()).ok_or(ExecutionError::Removed)
+    }
+
     /// Returns the members of the cluster, and the removed nodes that a keyspace still has.
     fn known_nodes(&self) -> Result<Vec<Member>, ExecutionError> {
         let mut nodes = self.cluster()?.members().to_vec();

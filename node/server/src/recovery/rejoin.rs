@@ -24,6 +24,7 @@ impl RecoveryService {
         let _command = timeout(COMMAND_TIMEOUT, self.command.lock())
             .await
             .map_err(|_elapsed| ExecutionError::Busy)?;
+        self.ensure_member()?;
         let not_lost = || ExecutionError::NotLost(request.nodes.join(","));
         let record = self.state.record().ok_or_else(not_lost)?;
         if record.phase == RecoveryPhase::Installing {

@@ -230,3 +230,40 @@ async fn a_lost_replica_with_an_old_region_is_replaced_inside_the_placement() {
     run_ok(&cluster, &words(&format!("member replace 2 --keyspace=orders {RISKS}"))).await;
     assert_eq!(get_with_retry(&cluster, ports[1], "k").await, "v");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_keyspace_is_created_whose_quorums_need_a_node_that_is_down() {
+    let (mut cluster, _) = prepare();
+    cluster.bootstrap().await;
+    cluster.members[2].stop();
+    await_status_line(&cluster, "writes work;", &["down: "]).await;
+    let create = "keyspace create orders --home region-1 --accept-risk one-disk --accept-risk one-node-stops --system";
+    let mut arguments = Vec::from_iter(create.split(' '));
+    arguments.push("counts 3/1");
+    let refused = synod(&cluster, &arguments).await;
+    let error = String::from_utf8_lossy(&refused.stderr);
+    assert!(error.contains("so it is not created"), "{error}");
+    // The name is still free, and a majority runs.
+    arguments.pop();
+    arguments.push("majority");
+    run_ok(&cluster, &arguments).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_node_leaves_the_commands_of_a_recovery_to_the_next_endpoint() {
+    let (mut cluster, _) = prepare();
+    cluster.bootstrap().await;
+    move_leader(&cluster, 3).await;
+    run_ok(&cluster, &["member", "remove", "1", "--accept-risk", "one-node-stops"]).await;
+    retry_until_ok(&cluster, async || {
+        let may_stop = cluster.members[0].status().await.and_then(|status| status.may_stop);
+        may_stop.ok_or_else(|| Status::unavailable("node 1 has not learned of its removal"))
+    })
+    .await;
+    let endpoints = format!(
+        "127.0.0.1:{},127.0.0.1:{}",
+        cluster.members[0].http, cluster.members[1].http
+    );
+    let output = testkit::run_synod(&["recover", "--delete-fenced", "3", "--endpoints", &endpoints]);
+    assert!(output.status.success(), "{output:?}");
+}
