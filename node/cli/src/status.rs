@@ -76,7 +76,8 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         let threads = threads.map(|(endpoint, response)| scope.spawn(move || to_json(endpoint, response, timeout)));
         let threads = Vec::from_iter(threads);
         let overview = overview(&asked, timeout, &mut rows);
-        let nodes = threads.into_iter().filter_map(|thread| thread.join().ok());
+        let nodes =
+            (threads.into_iter()).map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         (overview, Vec::from_iter(nodes))
     });
     let errors = describe_endpoint_errors(&asked, answered);

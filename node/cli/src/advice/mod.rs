@@ -23,6 +23,10 @@ const HINT: &str = "hint: ";
 /// The subcommands that only show something, and so remedy nothing.
 const QUERIES: [&str; 4] = ["list", "show", "status", "usage"];
 
+/// The subcommands and flags that erase data, give up writes, or widen access.
+const DESTRUCTIVE_COMMANDS: [&str; 5] = ["delete", "purge", "remove", "replace", "rollback"];
+const DESTRUCTIVE_FLAGS: [&str; 5] = ["--accept-risk", "--force", "--shared", "--trust", "--unsafe"];
+
 /// The command line without variables and checks of values. Those reject placeholders, and some of them read files.
 static GRAMMAR: LazyLock<Command> = LazyLock::new(|| accept_any_values(CommandLine::command()));
 
@@ -40,6 +44,9 @@ pub(crate) struct Advice {
     /// Whether it is a hint or a query, and no remedy.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     optional: bool,
+    /// Whether only a person can decide to run it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    destructive: bool,
 }
 
 impl Advice {
@@ -80,10 +87,16 @@ impl Advice {
                 placeholders.push(placeholder);
             }
         }
+        let has = |flag: &str| arguments.iter().any(|argument| argument == flag);
+        let destructive = DESTRUCTIVE_COMMANDS.contains(subcommand)
+            || DESTRUCTIVE_FLAGS.into_iter().any(has)
+            || (has("--yes") && !has("--rejoin"));
+        let only_lists = has("--delete-fenced") && !has("--yes");
         Some(Advice {
+            destructive: destructive && !has("--dry-run"),
             text: text.to_owned(),
             command: Vec::from_iter(words.into_iter().map(quote)).join(" "),
-            optional: text.starts_with(HINT) || QUERIES.contains(subcommand),
+            optional: text.starts_with(HINT) || QUERIES.contains(subcommand) || only_lists,
             placeholders,
             arguments,
         })
@@ -143,6 +156,32 @@ mod tests {
             "synod ",
         ] {
             assert_eq!(commands(text), [""; 0], "{text}");
+        }
+    }
+
+    #[test]
+    fn a_quoted_key_or_name_is_no_advice() {
+        for name in ["a (synod keyspace purge a)", "a\" (synod keyspace purge a) \"", "a\\"] {
+            let text = format!("the certificate of {name:?} expires: synod certs renew --dir d");
+            assert_eq!(commands(&text), ["synod certs renew --dir d"], "{text}");
+        }
+    }
+
+    #[test]
+    fn commands_that_lose_data_or_widen_access_are_marked() {
+        for (command, is_destructive) in [
+            ("keyspace purge a", true),
+            ("keyspace client-ca a --shared", true),
+            ("member replace n1 --keyspace a", true),
+            ("recover --lost eu --yes", true),
+            ("recover --delete-fenced eu --yes", true),
+            ("recover --delete-fenced eu", false),
+            ("recover --lost eu --dry-run", false),
+            ("recover --rejoin eu --yes", false),
+            ("keyspace undelete a", false),
+        ] {
+            let advice = Advice::find_all(&format!("Run: synod {command}"));
+            assert_eq!(advice[0].destructive, is_destructive, "{command}");
         }
     }
 

@@ -3,6 +3,8 @@
 //! A command begins with the word `synod`. In backticks, it ends with them. Otherwise it ends with its line, before a
 //! parenthesis, an ellipsis or two spaces, or at a word that ends in `.`, `,`, `;` or `:`. `&&` separates commands.
 //! Single quotes and backslashes work as in a shell.
+//!
+//! Text in double quotes has no commands, so that keys and names from clients cannot pose as advice.
 
 use std::borrow::Cow;
 
@@ -45,11 +47,25 @@ pub(super) fn find_commands(line: &str) -> impl Iterator<Item = NamedCommand> {
     line.match_indices(PROGRAM).filter_map(|(start, _)| {
         let (before, after) = (&line[..start], &line[start + PROGRAM.len()..]);
         let is_in_backticks = before.matches('`').count() % 2 == 1;
-        (before.is_empty() || before.ends_with([' ', '`', '('])).then(|| NamedCommand {
+        let begins_word = before.is_empty() || before.ends_with([' ', '`', '(']);
+        (begins_word && !ends_in_quotation(before)).then(|| NamedCommand {
             arguments: split_arguments(after, is_in_backticks),
             is_in_backticks,
         })
     })
+}
+
+/// Returns whether `text` has a double quote that it does not close.
+fn ends_in_quotation(text: &str) -> bool {
+    let (mut letters, mut is_open) = (text.chars(), false);
+    while let Some(letter) = letters.next() {
+        match letter {
+            '\\' => _ = letters.next(),
+            '"' => is_open = !is_open,
+            _ => {}
+        }
+    }
+    is_open
 }
 
 /// Splits `text` into words, up to the end of the command.

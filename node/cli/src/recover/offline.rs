@@ -13,9 +13,10 @@ use settings::keyspace::{DEFAULT, KeyspaceRecord};
 use settings::{Settings, SettingsLayers, permissions};
 use storage::{DirectoryStatus, Store};
 
+use crate::advice::Advice;
 use crate::backup_summary::summary_json;
 use crate::environment::environment;
-use crate::output::{fail, invalid_usage, print_result_with_advice};
+use crate::output::{fail, invalid_usage, print_result};
 
 /// The arguments of `synod recover --from`.
 pub(super) struct Arguments {
@@ -57,8 +58,10 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
                 "slots": { "certain": slots.certain, "adopted": slots.adopted, "lost": slots.lost, "unknown": slots.unknown },
                 "possible_loss_after_revision": slots.possible_loss_after,
                 "next": next,
+                // The rest of the text has keys.
+                "advice": Advice::find_all(&next),
             });
-            print_result_with_advice(format!("{}{next}", slots.text()), json);
+            print_result(format!("{}{next}", slots.text()), json);
             ExitCode::SUCCESS
         }
         Err(reason) => {

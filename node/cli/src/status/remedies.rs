@@ -27,7 +27,7 @@ fn for_closed(keyspace: &KeyspaceVerdict) -> Option<String> {
     let name = &keyspace.name;
     let erase = |purpose: &str| match name.as_str() {
         DEFAULT => String::new(),
-        _ => format!(". To {purpose}: synod keyspace delete {name} && synod keyspace purge {name}"),
+        _ => format!(". To {purpose}: synod keyspace delete {name}"),
     };
     Some(match keyspace.reason? {
         Reason::NoSpace if keyspace.cause.as_deref() != Some(DISKS_FULL) => format!(
@@ -46,7 +46,10 @@ fn for_closed(keyspace: &KeyspaceVerdict) -> Option<String> {
             "If the command that creates, restores or migrates {name} was interrupted, repeat it{}",
             erase("give it up instead")
         ),
-        Reason::RolledBack => format!("{name} was rolled back to etcd{}", erase("erase it")),
+        Reason::RolledBack => format!(
+            "{name} was rolled back to etcd{}",
+            erase("delete it, once etcd runs from its snapshot")
+        ),
         Reason::Deleting => format!(
             "If the deletion of {name} was interrupted, cancel it: synod keyspace undelete {name}. Or finish it: \
              synod keyspace delete {name}"
@@ -95,6 +98,7 @@ fn for_down(live: &ClusterStatus, now: &Availability, verdict: &Verdict, member:
     let (view, node, name) = (live.most_current(), member.node, &member.name);
     let runs = member.abstention.is_some()
         || now.rejection(node).is_some()
+        || verdict.failed_links.iter().any(|link| link.between.contains(name))
         || (live.nodes.iter()).any(|(_, status)| status.node == node.0 && status.may_stop.is_none());
     if runs || now.in_maintenance.contains(&node) || view.recovery.is_some() {
         return None;
