@@ -14,6 +14,7 @@ use super::schedule::Disturbance;
 use super::{DrillResult, Lifetime};
 use crate::key_history::Violation;
 
+const COMMANDS_PARSE: &str = "the commands of the manual and of advice are valid";
 const COMMANDS_END: &str = "a procedure of the manual succeeds, or is refused for a risk or by its dry run";
 
 /// The risks that leave every keyspace able to survive the loss of a node.
@@ -58,6 +59,9 @@ impl Lifetime {
         let reply = self.deployment.synod(line, limit).await?;
         self.log(&format!("  {line}: {}", reply.describe()));
         self.history.note(&reply.stdout);
+        if reply.code == Some(2) && reply.stderr.starts_with("error:") {
+            return Err(Violation::new(COMMANDS_PARSE, format!("{line}: {}", reply.describe())).into());
+        }
         if reply.is_success() && !line.has("--dry-run") {
             self.durations.insert(line.name(), begun.elapsed());
             self.intent.apply(line);

@@ -9,7 +9,6 @@ use super::command::{Advice, CommandLine, Reply};
 use super::{DrillResult, Lifetime};
 use crate::key_history::Violation;
 
-const ADVICE_PARSES: &str = "advice is a valid command";
 const NO_EXIT: &str = "no process exits by itself";
 
 /// The timeout of each command and wait. It tests whether they end, not how fast.
@@ -26,6 +25,7 @@ impl Lifetime {
     /// Ends the disturbance, and waits until all checks pass.
     pub(super) async fn converge(&mut self) -> DrillResult {
         self.repair_disturbance()?;
+        self.sample = self.timing.next_u64();
         let (begun, mut advised, mut followed) = (Instant::now(), Instant::now(), Vec::new());
         loop {
             let mut violation = match self.check_all().await {
@@ -48,8 +48,8 @@ impl Lifetime {
         }
     }
 
-    /// Runs the first remedy in a reply that is not among those `followed`, and is not just the `refused` command again.
-    /// Returns whether there was one.
+    /// Runs the first remedy in a reply that is neither among those `followed` nor the `refused` command. Returns
+    /// whether there was one.
     pub(super) async fn follow(
         &mut self,
         reply: &Reply,
@@ -62,26 +62,22 @@ impl Lifetime {
         let Some(line) = remedies.filter_map(|advice| self.fill_in(advice)).find(is_new) else {
             return Ok(false);
         };
-        self.run_advice(&line).await?;
+        self.log("  following the advice:");
+        self.counters.count_fault("advice followed");
+        self.execute(&line, TIMEOUT).await?;
         followed.push(line);
         Ok(true)
     }
 
-    pub(super) async fn run_advice(&mut self, line: &CommandLine) -> DrillResult<Reply> {
-        self.log("  following the advice:");
-        self.counters.count_fault("advice followed");
-        let reply = self.execute(line, TIMEOUT).await?;
-        if reply.code == Some(2) {
-            return Err(Violation::new(ADVICE_PARSES, format!("{line}: {}", reply.describe())).into());
-        }
-        Ok(reply)
-    }
-
-    /// Returns the advised command, if the drill knows what an administrator would have to find out for it.
+    /// Returns the advised command if its condition holds, and the drill knows what a person would have to find out.
     fn fill_in(&self, advice: Advice) -> Option<CommandLine> {
         let mut line = CommandLine(advice.arguments);
         match (&advice.placeholders[..], &self.damaged) {
-            ([], _) => {}
+            ([], _) if line.has("--rejoin") && self.deployment.running().len() < self.intent.members.len() => {
+                return None;
+            }
+            // The models would follow such a command, and so hide what it has destroyed.
+            ([], _) if !advice.destructive => {}
             ([placeholder], Some((keyspace, damaged))) if line.value("--trust") == Some(placeholder) => {
                 let intact = self
                     .intent

@@ -74,6 +74,8 @@ pub(super) struct Advice {
     pub(super) placeholders: Vec<String>,
     #[serde(default)]
     pub(super) optional: bool,
+    #[serde(default)]
+    pub(super) destructive: bool,
 }
 
 /// The output of a command.

@@ -186,7 +186,7 @@ impl Deployment {
         self.running().into_iter().try_for_each(copy)
     }
 
-    /// Installs the tenant's CA and revocation list for a keyspace, in the directory of `synod init` and on the machines.
+    /// Installs the tenant's CA and revocation list for a keyspace, also in the directory of `synod init`.
     pub(super) fn install_tenant(&self, keyspace: &str) -> anyhow::Result<()> {
         for (file, extension) in [("ca.pem", "pem"), ("crl.pem", "crl")] {
             let file = self.directory.join(TENANT).join(file);

@@ -1,6 +1,6 @@
-//! What the administrator has asked for. It follows from the successful commands, whether a procedure, a piece of advice
-//! or a late repetition has run them. A setting is `None` where the manual lets the cluster choose: the next check
-//! adopts its choice, which must then stay.
+//! What the administrator has asked for. It follows from the successful commands, whether a procedure, a piece of
+//! advice or a late repetition has run them. A setting is `None` where the manual lets the cluster choose: the next
+//! check adopts its choice, which must then stay.
 
 use std::collections::{BTreeMap, BTreeSet};
 

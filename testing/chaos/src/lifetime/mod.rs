@@ -22,7 +22,6 @@ mod procedures;
 mod schedule;
 mod writer;
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -87,8 +86,8 @@ struct Lifetime {
     damaged: Option<(String, u64)>,
     /// Whether the last verdict said that all keyspaces survive the loss of a node.
     tolerates_a_node: bool,
-    /// The number of queries so far, which selects the member for the next.
-    queries: Cell<usize>,
+    /// Selects the nodes and credentials that the checks try. It stays the same until they pass.
+    sample: u64,
     /// The number in the last name that was given to a keyspace, user, token or client.
     last_name: u64,
 }
@@ -112,7 +111,7 @@ pub(crate) async fn run(config: RoundConfig<'_>, plan: LifetimePlan) -> anyhow::
         durations: BTreeMap::new(),
         damaged: None,
         tolerates_a_node: false,
-        queries: Cell::new(0),
+        sample: 0,
         last_name: 0,
     };
     let mut interrupted = config.interrupted.clone();

@@ -13,7 +13,7 @@ use crate::lifetime::writer::{Access, can_read, log_in};
 const ACCESS: &str = "just those have access to whom the administrator has given it";
 
 impl Lifetime {
-    pub(super) async fn check_access(&mut self) -> CheckResult {
+    pub(in crate::lifetime) async fn check_access(&self) -> CheckResult {
         self.check_keyspace_access().await?;
         self.check_logins().await?;
         self.check_tokens().await?;
@@ -29,22 +29,22 @@ impl Lifetime {
     }
 
     /// Returns one valid and one invalid credential, if there are any. Trying all would take too long.
-    fn sample<T: Clone>(&mut self, credentials: &BTreeMap<T, bool>) -> Vec<(T, bool)> {
+    fn sample<T: Clone + Ord>(&self, credentials: &BTreeMap<T, bool>) -> Vec<(T, bool)> {
         let mut all = Vec::from_iter(credentials.clone());
-        self.timing.shuffle(&mut all);
+        self.sampler().shuffle(&mut all);
         let first = |is_valid| all.iter().find(|(_, other)| *other == is_valid).cloned();
         [true, false].into_iter().filter_map(first).collect()
     }
 
-    async fn check_keyspace_access(&mut self) -> CheckResult {
+    async fn check_keyspace_access(&self) -> CheckResult {
         for name in self.intent.keyspace_names(false) {
             let access = self.intent.keyspaces[&name].access;
             let mut clients = vec![(None, access == Access::Open)];
             if access == Access::Certificate {
-                let sample = self.sample(&self.intent.tenant_clients.clone());
+                let sample = self.sample(&self.intent.tenant_clients);
                 clients.extend(sample.into_iter().map(|(client, is_valid)| (Some(client), is_valid)));
             }
-            let node = *self.timing.pick(&self.intent.replicas(&name));
+            let node = *self.sampler().pick(&self.intent.replicas(&name));
             for (client, expected) in clients {
                 let reads = can_read(&self.deployment.connector, node, &name, client.as_deref()).await;
                 expect(reads == expected, ACCESS, || {
@@ -55,11 +55,11 @@ impl Lifetime {
         Ok(())
     }
 
-    async fn check_logins(&mut self) -> CheckResult {
-        let node = *self.timing.pick(&self.intent.present());
+    async fn check_logins(&self) -> CheckResult {
+        let node = *self.sampler().pick(&self.intent.present());
         let channel = self.deployment.connector.share(node, "default", None).await;
         let channel = channel.map_err(|error| mismatch(HEALTHY, format!("cannot connect to n{node}: {error:#}")))?;
-        for ((user, password), is_valid) in self.sample(&self.intent.logins.clone()) {
+        for ((user, password), is_valid) in self.sample(&self.intent.logins) {
             let code = log_in(&channel, &user, &password)
                 .await
                 .map_or_else(|status| status.code(), |_| Code::Ok);
@@ -71,8 +71,8 @@ impl Lifetime {
         Ok(())
     }
 
-    async fn check_tokens(&mut self) -> CheckResult {
-        for (name, is_valid) in self.sample(&self.intent.tokens.clone()) {
+    async fn check_tokens(&self) -> CheckResult {
+        for (name, is_valid) in self.sample(&self.intent.tokens) {
             let reply = self.query(&format!("token list --token-file {name}.token")).await?;
             expect(reply.is_success() == is_valid, ACCESS, || {
                 format!("the token {name}: {}", reply.describe())

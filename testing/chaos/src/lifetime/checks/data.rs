@@ -43,11 +43,11 @@ impl Lifetime {
     }
 
     /// Checks that every replica serves clients, and that one of each keyspace has the right keys.
-    pub(super) async fn check_clients(&mut self) -> CheckResult {
+    pub(super) async fn check_clients(&self) -> CheckResult {
         for name in self.intent.keyspace_names(false) {
             let replicas = self.intent.replicas(&name);
             if self.writers.contains_key(&name) {
-                let node = *self.timing.pick(&replicas);
+                let node = *self.sampler().pick(&replicas);
                 self.read_at(&name, node).await?;
             }
             for node in replicas {
@@ -61,7 +61,7 @@ impl Lifetime {
 
     /// During a failure: checks that `synod status --check` passes just if every keyspace accepts a write at some
     /// node. Returns whether they do.
-    pub(in crate::lifetime) async fn check_agreement(&mut self) -> CheckResult<bool> {
+    pub(in crate::lifetime) async fn check_agreement(&self) -> CheckResult<bool> {
         let status = self.query("status --check").await?;
         let (this, nodes) = (&*self, self.deployment.running());
         let names = self.intent.keyspace_names(false);
@@ -114,8 +114,8 @@ impl Lifetime {
     }
 
     /// Reads a keyspace, and checks that the archive soon restores that revision with as many keys.
-    pub(in crate::lifetime) async fn check_backup(&mut self, name: &str) -> CheckResult {
-        let node = *self.timing.pick(&self.intent.replicas(name));
+    pub(in crate::lifetime) async fn check_backup(&self, name: &str) -> CheckResult {
+        let node = *self.sampler().pick(&self.intent.replicas(name));
         let (revision, keys) = self.read_at(name, node).await?;
         let (file, flags) = ("check.snap", self.archive_flags(name).await?);
         let (line, begun) = (

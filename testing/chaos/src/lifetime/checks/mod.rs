@@ -11,6 +11,7 @@ use layout::Ports;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use status::KeyspaceStatus;
+use test_common::random::{Random, RandomStream};
 
 use super::advice::DISTURBANCE_TIMEOUT;
 use super::{DrillResult, Lifetime};
@@ -65,18 +66,22 @@ impl Lifetime {
         self.check_access().await?;
         let writers = self.intent.keyspace_names(false).into_iter();
         let names = Vec::from_iter(writers.filter(|name| self.writers.contains_key(name)));
-        let name = self.timing.pick(&names).clone();
+        let name = self.sampler().pick(&names).clone();
         self.check_backup(&name).await?;
         self.tolerates_a_node = verdict.tolerates_a_node();
         Ok(())
     }
 
-    /// Runs a query at one member after another.
+    /// Returns a generator that draws the same in each attempt, so that a check cannot pass by trying something else.
+    fn sampler(&self) -> Random {
+        Random::new(self.sample, RandomStream::Workload)
+    }
+
+    /// Runs a query at one member.
     async fn fetch<T: DeserializeOwned>(&self, line: &str) -> CheckResult<T> {
         let endpoints = self.deployment.endpoints(Ports::DEFAULT.http);
         let endpoints = Vec::from_iter(endpoints.split(','));
-        let turn = self.queries.replace(self.queries.get() + 1);
-        let line = format!("{line} --endpoints {}", endpoints[turn % endpoints.len()]);
+        let line = format!("{line} --endpoints {}", self.sampler().pick(&endpoints));
         let reply = self.query(&line).await?;
         let value = reply.parse().filter(|_| reply.is_success());
         value.ok_or_else(|| mismatch(HEALTHY, format!("synod {line}: {}", reply.describe())))

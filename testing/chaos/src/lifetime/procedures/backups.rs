@@ -42,7 +42,7 @@ impl Lifetime {
             self.await_check(async |this| this.check_backup(&name).await).await?;
             let flags = self.await_check(async |this| this.archive_flags(&name).await).await?;
             self.require(&format!("keyspace delete {name}")).await?;
-            return self.purge_and_restore(&name, &flags, false).await.map(|()| true);
+            return self.purge_and_restore(&name, &flags, None).await.map(|()| true);
         }
         let name = self.random.pick(&self.written_keyspaces()).clone();
         let (point, flags) = self.pick_point(&name).await?;
@@ -56,20 +56,21 @@ impl Lifetime {
         Ok(true)
     }
 
-    /// Replaces a deleted keyspace with the end of its archive. With `may_lose`, it had no quorum to upload the rest.
-    pub(super) async fn purge_and_restore(&mut self, name: &str, flags: &str, may_lose: bool) -> DrillResult {
+    /// Replaces a deleted keyspace with the end of its archive. If it had no quorum to upload its last writes,
+    /// `archived` is a revision that the archive is known to have.
+    pub(super) async fn purge_and_restore(&mut self, name: &str, flags: &str, archived: Option<i64>) -> DrillResult {
         let (writer, earlier) = (self.writers[name].writer.clone(), self.intent.keyspaces[name].clone());
         self.require(&format!("keyspace purge {name}")).await?;
         let mut ledger: Ledger = writer.ledger().clone();
-        if may_lose {
-            let archived = self
+        if let Some(archived) = archived {
+            let restored = self
                 .require(&format!("backup restore {name} {flags} --latest --to {name}.snap"))
                 .await?;
-            let revision = archived.json()["revision"]
+            let revision = restored.json()["revision"]
                 .as_i64()
                 .context("a restore without a revision")?;
             std::fs::remove_file(self.deployment.directory.join(format!("{name}.snap"))).context("no restored file")?;
-            ledger.discard_after(revision, revision);
+            ledger.discard_after(revision.max(archived), 0);
         }
         self.restore_into(name, earlier.access, &format!("{name} {flags} --latest"))
             .await?;
@@ -80,9 +81,8 @@ impl Lifetime {
     }
 
     async fn restore_into(&mut self, name: &str, access: Access, source: &str) -> DrillResult {
-        let (home, risks) = (self.pick_home(&self.intent.present()), self.inherited_risks());
-        let line =
-            format!("backup restore {source} --keyspace {name} --home {home} --all-nodes --system majority{risks}");
+        let (home, flags) = (self.pick_home(&self.intent.present()), self.flags_for_present_nodes());
+        let line = format!("backup restore {source} --keyspace {name} --home {home} {flags}");
         self.require(&line).await?;
         let mut intent = KeyspaceIntent::new(access);
         // It gets the limits of that point.

@@ -69,7 +69,7 @@ impl Lifetime {
         let mut removed = self.intent.removed.clone();
         removed.retain(|node| self.intent.revoked_nodes.get(node) != Some(&true));
         if let Some(node) = self.pick(removed).filter(|_| self.random.chance(500)) {
-            return self.request(&format!("member revoke {node}")).await;
+            return self.require(&format!("member revoke {node}")).await.map(|_| true);
         }
         let node = self.pick_running();
         self.require(&format!("certs renew --dir {CLUSTER} --node n{node}"))

@@ -26,7 +26,7 @@ impl Lifetime {
             self.pause(begun, Violation::new(FULL_DISKS_SHOW, format!("{nodes:?} are full")))
                 .await?;
         }
-        self.await_check(Lifetime::check_agreement).await?;
+        self.await_check(async |this| this.check_agreement().await).await?;
         nodes
             .iter()
             .try_for_each(|node| self.deployment.set_full(*node, false))?;

@@ -7,16 +7,19 @@ use crate::lifetime::writer::Access;
 use crate::lifetime::{DrillResult, Lifetime};
 
 impl Lifetime {
-    /// Returns the flags that a new keyspace needs in a cluster that survives no failure, as after a recovery.
-    pub(super) fn inherited_risks(&self) -> &'static str {
-        if self.tolerates_a_node && self.intent.lost.is_empty() {
-            ""
-        } else {
-            " --accept-risk one-node-stops --accept-risk one-disk"
+    /// Returns the flags for a new keyspace that must work now, even if the cluster survives no failure.
+    pub(super) fn flags_for_present_nodes(&self) -> String {
+        let risks = "--accept-risk one-node-stops --accept-risk one-disk";
+        match (self.intent.lost.is_empty(), self.tolerates_a_node) {
+            (true, true) => "--all-nodes --system majority".to_owned(),
+            (true, false) => format!("--all-nodes --system majority {risks}"),
+            (false, _) => format!(
+                "--regions {} --backup cluster --system majority {risks}",
+                self.regions().join(",")
+            ),
         }
     }
 
-    /// Creates a keyspace on all nodes.
     pub(super) async fn create_keyspace(&mut self, name: &str, access: Access, flags: &str) -> DrillResult<bool> {
         let protection = match access {
             Access::Open => "",
@@ -27,7 +30,7 @@ impl Lifetime {
             }
         };
         let home = self.pick_home(&self.intent.present());
-        let line = format!("keyspace create {name} --home {home} --all-nodes{protection} {flags}");
+        let line = format!("keyspace create {name} --home {home}{protection} {flags}");
         let is_created = self.request(&line).await?;
         if is_created {
             let mut intent = KeyspaceIntent::new(access);
@@ -41,7 +44,9 @@ impl Lifetime {
         let name = self.new_name("keyspace");
         let access = *self.random.pick(&[Access::Open, Access::Password, Access::Certificate]);
         let flags = *self.random.pick(&["", "--system majority", "--survive zone"]);
-        let is_created = self.create_keyspace(&name, access, flags).await?;
+        let is_created = self
+            .create_keyspace(&name, access, &format!("--all-nodes {flags}"))
+            .await?;
         if is_created {
             self.start_writer(&name, access, Ledger::default());
         }

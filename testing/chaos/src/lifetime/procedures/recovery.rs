@@ -60,7 +60,8 @@ impl Lifetime {
             if !self.intent.keyspaces[&name].regions.is_empty() {
                 self.await_check(async |this| this.check_backup(&name).await).await?;
                 let flags = self.await_check(async |this| this.archive_flags(&name).await).await?;
-                archives.insert(name, flags);
+                let archived = self.writers[&name].writer.ledger().restorable_from;
+                archives.insert(name, (flags, archived));
             }
         }
         let mut regions = self.regions();
@@ -79,9 +80,9 @@ impl Lifetime {
 
         let mut dry_run = CommandLine::parse(&format!("recover --lost {} --dry-run", regions.join(",")));
         sleep(PHASE_DURATION).await;
-        if !self.await_check(Lifetime::check_agreement).await? {
+        if !self.await_check(async |this| this.check_agreement().await).await? {
             // The full disk may be what stops the writes.
-            if !self.repair_disturbance()? || !self.await_check(Lifetime::check_agreement).await? {
+            if !self.repair_disturbance()? || !self.await_check(async |this| this.check_agreement().await).await? {
                 let names_lost =
                     |this: &Lifetime, line: &CommandLine| this.intent.select(&line.values("--lost")) == lost;
                 dry_run = self.await_advice("--lost", names_lost).await?;
@@ -102,7 +103,7 @@ impl Lifetime {
             self.require(&format!("keyspace delete {name} --accept-risk lost-writes"))
                 .await?;
             match archives.get(name) {
-                Some(flags) => self.purge_and_restore(name, flags, true).await?,
+                Some((flags, archived)) => self.purge_and_restore(name, flags, *archived).await?,
                 None => _ = self.require(&format!("keyspace purge {name}")).await?,
             }
         }

@@ -13,6 +13,9 @@ use crate::watch_history::WatchHistory;
 use crate::wire::Connection;
 use crate::workload::Workload;
 
+/// How often the checks of access run at the end, each time with other nodes and credentials.
+const FINAL_SAMPLES: usize = 6;
+
 impl Lifetime {
     /// Replaces the keyspace of a workload that has stopped, and starts the clients.
     pub(super) async fn start_workload(&mut self) -> DrillResult {
@@ -24,7 +27,7 @@ impl Lifetime {
             self.require(&format!("keyspace purge {name}")).await?;
         }
         let keyspace = self.new_name("workload");
-        let flags = format!("--system majority{}", self.inherited_risks());
+        let flags = self.flags_for_present_nodes();
         let is_created = self.create_keyspace(&keyspace, Access::Certificate, &flags).await?;
         is_created
             .then_some(())
@@ -82,6 +85,10 @@ impl Lifetime {
         }
         for name in self.written_keyspaces() {
             self.await_check(async |this| this.check_backup(&name).await).await?;
+        }
+        for _ in 0..FINAL_SAMPLES {
+            self.sample = self.timing.next_u64();
+            self.await_check(async |this| this.check_access().await).await?;
         }
         self.check_violations()
     }
