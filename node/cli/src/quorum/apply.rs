@@ -25,7 +25,7 @@ use super::learners::{PromotionAdvice, cluster_view};
 use super::show::activation_status;
 use super::steps::Reconfiguration;
 use super::target::{system_text, target_with_chooser, with_system};
-use super::{export, grid, region_names};
+use super::{export, grid, lost_voters, region_names};
 use crate::keyspace_client::end_goal;
 use crate::output::{exit_code, invalid_usage, is_json, print_step};
 use crate::risk::{RiskKind, UnacceptedRisksError};
@@ -110,7 +110,12 @@ fn apply_text(apply: &ApplyArgs, name: &str, text: &str) -> Result<()> {
             build,
         )
     };
-    let after = target_with_chooser(name, text, before, &live.system_chooser()).map_err(|faults| {
+    let without_lost_voters = apply
+        .system
+        .as_deref()
+        .and_then(|system| with_system(before, lost_voters::find_members(&live, nodes)?, system).ok());
+    let target = || target_with_chooser(name, text, before, &live.system_chooser());
+    let after = without_lost_voters.map_or_else(target, Ok).map_err(|faults| {
         let faults: Vec<String> = faults.iter().map(|fault| format!("\n  {fault}")).collect();
         let error = anyhow!("{name} cannot be used:{}", faults.concat());
         match advice() {

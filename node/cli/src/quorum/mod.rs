@@ -8,6 +8,7 @@ mod describe;
 mod export;
 mod grid;
 pub(crate) mod learners;
+mod lost_voters;
 pub(crate) mod membership;
 mod plan;
 mod plan_table;

@@ -121,15 +121,13 @@ impl Lifetime {
                 }
                 return Ok(Some(reply));
             }
-            let risks = reply.risks();
-            let is_new = |risk: &String| ACCEPTED_RISKS.contains(&risk.as_str()) && !line.has(risk);
             if reply.code.is_none() && self.disturbance == Some(Disturbance::Kill) {
                 self.disturbance = None;
                 self.counters.count_fault("command killed and repeated");
                 // A command that changes certificates may have got far enough to wait for them.
                 self.install_certificates()?;
-            } else if !risks.is_empty() && risks.iter().all(is_new) {
-                line = (risks.iter()).fold(line, |line, risk| line.with(&format!("--accept-risk {risk}")));
+            } else if let Some(accepting) = accept_risks(&line, &reply, &[]) {
+                line = accepting;
             } else if self.repair_disturbance()? {
                 begun = Instant::now();
                 self.await_votes().await?;
@@ -139,7 +137,7 @@ impl Lifetime {
                 failures += 1;
                 // An election or a lagging member can cause a single failure.
                 let is_final = may_be_refused && failures > 1 && reply.code.is_some();
-                if is_final && (!risks.is_empty() || self.is_refusal(&line).await?) {
+                if is_final && (!reply.risks().is_empty() || self.is_refusal(&line).await?) {
                     return Ok(None);
                 }
                 if begun.elapsed() > TIMEOUT {
@@ -234,8 +232,24 @@ impl Lifetime {
     }
 }
 
+/// Returns the command with the risks for which it was refused, if those are acceptable or among `more`.
+pub(super) fn accept_risks(line: &CommandLine, refusal: &Reply, more: &[&str]) -> Option<CommandLine> {
+    let risks = refusal.risks();
+    let is_new = |risk: &String| ACCEPTED_RISKS.iter().chain(more).any(|it| it == risk) && !line.has(risk);
+    let flags = String::from_iter(risks.iter().map(|risk| format!(" --accept-risk {risk}")));
+    (!risks.is_empty() && risks.iter().all(is_new)).then(|| line.with(&flags))
+}
+
 /// Returns whether a command has failed as the manual says that it does once its work is done.
 fn is_already_done(line: &CommandLine, reply: &Reply) -> bool {
-    let removes = line.name() == "member remove" || line.has("--remove");
-    removes && reply.stderr.contains("is not a member; the members are")
+    let removed = match line.words()[..] {
+        ["member", "remove", ref names @ ..] => names.to_vec(),
+        _ => line.values("--remove"),
+    };
+    let is_gone = |name: &&str| {
+        reply
+            .stderr
+            .contains(&format!(" {name} is not a member; the members are"))
+    };
+    removed.iter().any(is_gone)
 }

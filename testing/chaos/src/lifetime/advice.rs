@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
+use super::administration::accept_risks;
 use super::checks::CheckError;
 use super::command::{Advice, CommandLine, Reply};
 use super::{DrillResult, Lifetime};
@@ -64,7 +65,12 @@ impl Lifetime {
         };
         self.log("  following the advice:");
         self.counters.count_fault("advice followed");
-        self.execute(&line, TIMEOUT).await?;
+        let reply = self.execute(&line, TIMEOUT).await?;
+        // The survivors of a recovery may be too few to spare a node.
+        let more = (!self.intent.lost.is_empty()).then_some("one-node-stops");
+        if let Some(accepting) = accept_risks(&line, &reply, more.as_slice()) {
+            self.execute(&accepting, TIMEOUT).await?;
+        }
         followed.push(line);
         Ok(true)
     }
