@@ -124,6 +124,8 @@ impl Lifetime {
             false,
         )?;
 
+        // The leader replaces a home region that has lost its last member.
+        let home_may_change = may_wait || self.intent.select(&[&actual.home]).is_empty();
         let intent = self.intent.keyspaces.get_mut(name).expect("an intended keyspace");
         let regions = actual.placement.iter().flat_map(|placement| placement.regions.clone());
         compare(
@@ -132,7 +134,7 @@ impl Lifetime {
             regions.collect(),
             false,
         )?;
-        compare(&what("home"), &mut intent.home, actual.home.clone(), may_wait)?;
+        compare(&what("home"), &mut intent.home, actual.home.clone(), home_may_change)?;
         let goal = actual.goal.as_ref().map(|goal| goal.survive.to_string());
         compare(&what("goal"), &mut intent.goal, goal, false)?;
         compare(
