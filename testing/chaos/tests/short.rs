@@ -93,7 +93,7 @@ fn a_cluster_stays_as_its_administrator_asks_through_a_series_of_procedures() {
         eprintln!("LEFT OUT: the lifetime drill needs user namespaces, unshare and ip");
         return;
     }
-    let (output, report) = run(&["--lifetime", "12", "--seed", "11"]);
+    let (output, report) = run(&["--lifetime", "12", "--seed", "13"]);
     assert!(
         output.status.success(),
         "{}\n{report:#}",

@@ -11,7 +11,9 @@ use super::{CheckError, CheckResult, HEALTHY, expect, mismatch};
 use crate::faults::DrillError;
 use crate::key_history::Violation;
 use crate::lifetime::Lifetime;
+use crate::lifetime::advice::DISTURBANCE_TIMEOUT;
 use crate::lifetime::connector::APPLICATION;
+use crate::lifetime::deployment::BACKUP_INTERVAL;
 use crate::wire::Connection;
 
 const STATUS_AGREES: &str = "synod status --check agrees with what clients see";
@@ -123,12 +125,12 @@ impl Lifetime {
             Instant::now(),
         );
         let restored = loop {
-            tokio::time::sleep(crate::lifetime::deployment::BACKUP_INTERVAL).await;
+            tokio::time::sleep(BACKUP_INTERVAL).await;
             let reply = self.query(&line).await?;
             if reply.is_success() {
                 break reply.json();
             }
-            let is_early = begun.elapsed() < crate::lifetime::advice::DISTURBANCE_TIMEOUT;
+            let is_early = begun.elapsed() < DISTURBANCE_TIMEOUT;
             expect(is_early, BACKUP_RESTORES, || {
                 format!("synod {line}: {}", reply.describe())
             })?;

@@ -7,8 +7,9 @@ use serde::Deserialize;
 use status::KeyspaceStatus;
 
 use super::{CheckResult, HEALTHY, expect, mismatch};
-use crate::lifetime::Lifetime;
+use crate::key_history::Violation;
 use crate::lifetime::intent::MAJORITY;
+use crate::lifetime::{DrillResult, Lifetime};
 use crate::promise::Verdict;
 
 const AS_REQUESTED: &str = "the cluster is as the administrator has asked";
@@ -74,12 +75,12 @@ impl Lifetime {
     }
 
     /// Checks that no keyspace lists a node. A keyspace that does not respond is left to the other checks.
-    pub(in crate::lifetime) async fn check_departure(&self, node: u64) -> crate::lifetime::DrillResult {
+    pub(in crate::lifetime) async fn check_departure(&self, node: u64) -> DrillResult {
         for name in self.intent.keyspace_names(false) {
             let list = self.query(&format!("member list --keyspace {name}")).await?.parse();
             if list.is_some_and(|MemberList { members }| members.iter().any(|member| member.node == node)) {
                 let text = format!("{name} still has n{node}");
-                return Err(crate::key_history::Violation::new(REMOVAL_IS_FINAL, text).into());
+                return Err(Violation::new(REMOVAL_IS_FINAL, text).into());
             }
         }
         Ok(())

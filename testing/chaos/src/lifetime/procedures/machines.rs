@@ -6,6 +6,7 @@ use layout::Ports;
 use testkit::Signal;
 
 use crate::key_history::Violation;
+use crate::lifetime::advice::TIMEOUT;
 use crate::lifetime::deployment::CLUSTER;
 use crate::lifetime::namespaces::Host;
 use crate::lifetime::{DrillResult, Lifetime};
@@ -34,15 +35,17 @@ impl Lifetime {
         self.random.shuffle(&mut nodes);
         for node in nodes.into_iter().take(2) {
             let host = self.deployment.machine(node).host.name();
-            self.require(&format!(
-                "drain --wait 3s --linger 0s --endpoints {host}:{}",
-                Ports::DEFAULT.http
-            ))
-            .await?;
+            let drain = format!("drain --wait 3s --linger 0s --endpoints {host}:{}", Ports::DEFAULT.http);
+            if self.tolerates_a_node {
+                self.require(&drain).await?;
+            } else {
+                // It fails if no other node can lead. The node is drained anyway.
+                self.request(&drain).await?;
+            }
             self.deployment.machine(node).member.try_signal(Signal::TERM);
             let begun = Instant::now();
             while self.deployment.machine(node).member.is_alive() {
-                if begun.elapsed() > crate::lifetime::advice::TIMEOUT {
+                if begun.elapsed() > TIMEOUT {
                     return Err(Violation::new(NODES_STOP, format!("n{node} still runs")).into());
                 }
                 tokio::time::sleep(Duration::from_millis(20)).await;

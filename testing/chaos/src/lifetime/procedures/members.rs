@@ -7,6 +7,7 @@ use layout::Ports;
 
 use super::join_names;
 use crate::key_history::Violation;
+use crate::lifetime::advice::TIMEOUT;
 use crate::lifetime::command::CommandLine;
 use crate::lifetime::deployment::CLUSTER;
 use crate::lifetime::intent::MAJORITY;
@@ -50,10 +51,7 @@ impl Lifetime {
         if self.random.chance(500) || !self.system_flag().is_empty() {
             return Ok(false);
         }
-        let list = self
-            .deployment
-            .etcdctl("member list", crate::lifetime::advice::TIMEOUT)
-            .await?;
+        let list = self.deployment.etcdctl("member list", TIMEOUT).await?;
         let row = list.stdout.lines().find(|row| row.contains(&format!(", n{node}, ")));
         let Some(id) = row.and_then(|row| row.split(',').next()) else {
             return Ok(false);

@@ -1,5 +1,6 @@
 //! Loses a site, recovers without it, and later takes it back or removes it.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use admin_api::recovery::RecoverResponse;
@@ -55,7 +56,7 @@ impl Lifetime {
 
     pub(in crate::lifetime) async fn lose_site(&mut self) -> DrillResult<bool> {
         // A keyspace without a replica is restored from its archive, which must have begun.
-        let mut archives = std::collections::BTreeMap::new();
+        let mut archives = BTreeMap::new();
         for name in self.tenant_keyspaces() {
             if !self.intent.keyspaces[&name].regions.is_empty() {
                 self.await_check(async |this| this.check_backup(&name).await).await?;
@@ -174,7 +175,7 @@ impl Lifetime {
                 let mut ledger = running.writer.ledger();
                 ledger.restorable_from = None;
                 if let Some(revision) = serde_json::json!(keyspace.verdict)["after_revision"].as_i64() {
-                    ledger.discard_after(revision, revision);
+                    ledger.discard_after(revision, 0);
                 }
             }
         }
