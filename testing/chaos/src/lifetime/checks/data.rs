@@ -65,10 +65,10 @@ impl Lifetime {
     /// node. Returns whether they do.
     pub(in crate::lifetime) async fn check_agreement(&self) -> CheckResult<bool> {
         let status = self.query("status --check").await?;
-        let (this, nodes) = (&*self, self.deployment.running());
+        let nodes = self.deployment.running();
         let names = self.intent.keyspace_names(false);
         let stopped = join_all(names.iter().map(async |name| {
-            let writes = join_all(nodes.iter().map(|node| this.write_at(name, *node))).await;
+            let writes = join_all(nodes.iter().map(|node| self.write_at(name, *node))).await;
             writes.iter().all(Result::is_err).then_some(name)
         }));
         let stopped = Vec::from_iter(stopped.await.into_iter().flatten());
