@@ -156,9 +156,18 @@ impl MoveArgs {
     fn run(&self) -> Result<()> {
         let (name, home, nodes) = (self.name.clone(), self.home.clone(), self.admin.nodes());
         regions::warn_of_similar(&nodes, [&self.home]);
+        let has_goal = nodes.find(&name).is_some_and(|shown| shown.goal.is_some());
+        let live = has_goal.then(|| nodes.live(&name).ok()).flatten();
+        let goal_problem = live.and_then(|live| live.most_current().goal.clone()?.problem);
         nodes.send(&KeyspaceRequest::Move { name, home })?;
         print_step("done", &nodes.wait_for_leader(&self.name, Some(&self.home))?);
-        if nodes.find(&self.name).is_some_and(|shown| shown.goal.is_some()) {
+        if let Some(problem) = goal_problem {
+            // No wait would help, and the move has not caused this.
+            eprintln!(
+                "warning: the goal of {} was not met before the move: {problem}",
+                self.name
+            );
+        } else if nodes.find(&self.name).is_some_and(|shown| shown.goal.is_some()) {
             goal::wait_until_in_force(&nodes, &self.name, |status, _| status.home == self.home)?;
         }
         Ok(())
