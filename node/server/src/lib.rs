@@ -8,6 +8,7 @@
 //! `node` has the parts that exist once per node. Each log has a [`group::Group`], which also installs snapshots (C3).
 //! A [`keyspaces::KeyspaceSupervisor`] runs the keyspaces other than `default`.
 
+mod address_warning;
 pub mod admin;
 mod advertise;
 mod announcements;

@@ -19,9 +19,9 @@ use tokio::sync::watch;
 use tracing::{error, info};
 use transport::Transport;
 
+use crate::address_warning::AddressWarning;
 use crate::admin::keyspaces::KeyspaceAdmin;
 use crate::admin::revocations::RevocationAdmin;
-use crate::advertise::peer_address::AddressWarning;
 use crate::certificates::loaded::CertificateSources;
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::{AdminState, DrillRecord, Observer, OpenKeyspace, OtherKeyspaces};

@@ -9,41 +9,18 @@ use std::time::Duration;
 use quorum::{Epoch, Member, NodeId};
 use settings::normalize::{join_address, split_address};
 use settings::{ListenAddresses, Settings};
-use status::NodeStatus;
 use tokio::net::lookup_host;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 use transport::PeerAddress;
 
 use super::{MAX_RETRY_INTERVAL, MIN_RETRY_INTERVAL};
+use crate::address_warning::AddressWarning;
 use crate::calls::{AddressTest, CallRequest, CallResponse};
 use crate::cluster_logs::ClusterLogs;
 
 /// How long a DNS name may still point to the node's previous machine or pod.
 const DNS_UPDATE_TIME: Duration = Duration::from_secs(60);
-
-/// The last warning of the [`AddressCheck`], for the node's status. Cheap to clone.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct AddressWarning(watch::Sender<Option<Mismatch>>);
-
-#[derive(Debug)]
-struct Mismatch {
-    /// The address in the member entry at the time of the check.
-    entry_address: String,
-    text: String,
-}
-
-impl AddressWarning {
-    /// Returns the warning, unless the entry has got another address since the check.
-    pub(crate) fn current(&self, status: &NodeStatus) -> Option<String> {
-        let members = &status.newest()?.configuration.members;
-        let own = members.iter().find(|member| member.node.0 == status.node)?;
-        let mismatch = self.0.borrow();
-        let mismatch = mismatch.as_ref().filter(|it| it.entry_address == own.address)?;
-        Some(mismatch.text.clone())
-    }
-}
 
 /// Compares this node's address with its member entry.
 pub(super) struct AddressCheck {
@@ -87,7 +64,7 @@ impl AddressCheck {
                 let is_edited = self.edited_epoch == Some(newest.epoch);
                 match self.compare(own, &newest.members, is_edited).await {
                     Finding::Matches => {
-                        shown.0.send_replace(None);
+                        shown.set(&own.address, None);
                         if status.is_current() {
                             return;
                         }
@@ -95,10 +72,7 @@ impl AddressCheck {
                     Finding::Differs(recorded) => {
                         let actual = self.find_address(&recorded, &newest.members, started.elapsed()).await;
                         let warning = actual.map(|actual| self.describe(own, &recorded, &actual));
-                        shown.0.send_replace(warning.clone().map(|text| Mismatch {
-                            entry_address: own.address.clone(),
-                            text,
-                        }));
+                        shown.set(&own.address, warning.clone());
                         if let Some(text) = warning.as_ref().filter(|_| warning != reported) {
                             warn!("{text}");
                             reported = warning;

@@ -12,7 +12,7 @@ use quorum::{Member, NodeId};
 use storage::machine::Keyspace;
 
 use super::{AdminState, KeyspaceDirectory, KeyspaceEntry, Observer, UnservedReason, has_host_name};
-use crate::advertise::peer_address::AddressWarning;
+use crate::address_warning::AddressWarning;
 
 /// The time budget of one scrape for computing fault tolerance, which is slow for large quorum systems. Results are
 /// cached, so the next scrape continues with the remaining keyspaces. The rest of the scrape does not count, because

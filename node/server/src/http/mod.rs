@@ -396,7 +396,7 @@ mod tests {
             throttle: KeyspaceThrottle::new(&Registry::new()),
             gateway: Router::new().route("/v3/kv/range", post(async || "keys")),
             others: Some(OtherKeyspaces {
-                address_warning: crate::advertise::peer_address::AddressWarning::default(),
+                address_warning: crate::address_warning::AddressWarning::default(),
                 directory: KeyspaceDirectory::default(),
                 present: Arc::default(),
                 node: quorum::NodeId(3),
