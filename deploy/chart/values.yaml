@@ -28,7 +28,7 @@ addedNodes: null
 # which allowed rolling updates and evictions.
 legacyRollingUpdate: null
 
-# Needs a tag or a digest: registry.example.com/synod:0.5.0
+# Needs a tag or a digest: registry.example.com/synod:0.6.0
 image: ""
 # Names of Secrets.
 imagePullSecrets: []

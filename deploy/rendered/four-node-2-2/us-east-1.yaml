@@ -233,7 +233,7 @@ spec:
         - configMapRef:
             name: synod-security
             optional: true
-        image: registry.example.com/synod:0.5.0
+        image: registry.example.com/synod:0.6.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
