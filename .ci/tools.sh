@@ -221,6 +221,26 @@ setup_actionlint() {
     fi
 }
 
+# Sets LLVM_PROFDATA. It must come from the compiler's version of LLVM, because the format of profiles changes.
+setup_llvm_profdata() {
+    local version home
+    version=$(rustc --version --verbose | sed -n 's/^LLVM version: //p')
+    home=${XDG_CACHE_HOME:-$HOME/.cache}/synod-llvm-tools-$version
+    for LLVM_PROFDATA in "$(dirname "$(rustc --print target-libdir)")/bin/llvm-profdata" "$home/bin/llvm-profdata"; do
+        [ ! -x "$LLVM_PROFDATA" ] || return 0
+    done
+    say "installing llvm-profdata"
+    if command -v rustup >/dev/null && rustup component add llvm-tools >&2; then
+        LLVM_PROFDATA=$(dirname "$(rustc --print target-libdir)")/bin/llvm-profdata
+    elif command -v micromamba >/dev/null; then
+        micromamba create --quiet --yes --prefix "$home" --channel conda-forge "llvm-tools=$version" >&2
+    fi
+    if [ ! -x "$LLVM_PROFDATA" ]; then
+        say "Please install llvm-profdata $version with 'rustup component add llvm-tools', or install micromamba."
+        exit 1
+    fi
+}
+
 # Sets PATRONI to the directory of its Python packages.
 setup_patroni() {
     compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || packages postgresql
