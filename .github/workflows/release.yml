@@ -47,7 +47,8 @@ jobs:
     runs-on: ${{ matrix.runner }}
     # Debian 12 has the oldest glibc of the supported systems. Binaries linked on the runner itself would not start there.
     container: rust:1.95.0-bookworm
-    timeout-minutes: 120
+    # The node is compiled twice, for profile-guided optimisation.
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
         with:
