@@ -25,6 +25,8 @@ MEMBERS = 3
 START_SECONDS = 60
 STOP_SECONDS = 20
 SETTLE_SECONDS = 120
+# A member is idle if it uses less than this share of a core.
+IDLE_CPU_SHARE = 0.05
 TICKS = os.sysconf("SC_CLK_TCK")
 
 
@@ -193,13 +195,13 @@ class Cluster:
             total += int(fields[11]) + int(fields[12])
         return total / TICKS
 
-    def settle(self) -> None:
-        """Waits until the members have finished their background work."""
+    def settle(self, idle_seconds: float = 2) -> None:
+        """Waits until the members have finished their background work, and have been idle for that long."""
         deadline = time.monotonic() + SETTLE_SECONDS
         while time.monotonic() < deadline:
             before = self.cpu_seconds()
-            time.sleep(2)
-            if self.cpu_seconds() - before < 0.1 * self.members:
+            time.sleep(idle_seconds)
+            if self.cpu_seconds() - before < IDLE_CPU_SHARE * idle_seconds * self.members:
                 return
 
     def resident_mib(self) -> float:

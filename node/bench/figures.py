@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the headline tables of docs/reference/performance.md: this build beside etcd and an earlier release.
+"""Measures the headline tables of docs/reference/performance.md: this build beside etcd and other builds.
 
 Each workload runs on a new cluster on loopback, once per store and round, and the order of the stores rotates. A cell is the median of
 the rounds with their range. A ratio is computed within each round. The load generator is always that of this build.
@@ -7,15 +7,18 @@ the rounds with their range. A ratio is computed within each round. The load gen
 Examples:
   ./dev figures
   ./dev figures --only puts --rounds 3 --baseline /usr/bin/synod
+  ./dev figures --synod shipped/synod --baseline 'dev install=target/release/synod' --baseline dist=target/dist/synod
 
 Exit codes: 0 measured; 1 a cluster or a request failed; 2 wrong arguments.
 """
 
 import argparse
+import operator
+import os
 import shutil
-import statistics
 import subprocess
 import sys
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -30,13 +33,26 @@ from kube_report import cpu_microseconds, print_header, print_row
 from kube_stores import BASELINE, ETCD, SYNOD, start_store
 from options import add_cluster_options, among, executable
 from results import machine
-from rows import PREFILL, number
+from rows import PREFILL, median_and_range, number
 
-STORES = [ETCD, SYNOD, BASELINE]
+SUBJECT = "Synod"
+# A measurement starts when the members have been idle for this long.
+IDLE_SECONDS = 0.4
 THROUGHPUT, LATENCY, CPU_TIME = "requests per second", "p99 latency, ms", "CPU ms per operation"
 
 # By table and row.
 Figures = dict[tuple[str, str], float]
+
+
+@dataclass(frozen=True)
+class Contender:
+    """A store in the comparison."""
+
+    title: str
+    # ETCD, SYNOD or BASELINE.
+    kind: str
+    # Only for a baseline.
+    binary: str | None = None
 
 
 @dataclass(frozen=True)
@@ -60,7 +76,7 @@ def run_load(load: Load, cluster: Cluster, arguments: argparse.Namespace) -> Fig
 
     if PREFILL in load.words:
         run(f"{load.words} --warm-up 0s --duration 100ms")
-    cluster.settle()
+    cluster.settle(IDLE_SECONDS)
     report = run(f"{load.words.replace(PREFILL, '')} --warm-up 500ms --duration {arguments.duration}s")
     p99 = max(kind["p99"] for kind in report["latency_ms"].values() if kind["requests"])
     return {(THROUGHPUT, load.label): report["throughput_rps"], (LATENCY, load.label): p99}
@@ -115,36 +131,55 @@ WORKLOADS: dict[str, Callable[[str, argparse.Namespace], Figures]] = {
 }
 
 
-def cell(values: list[float], form: Callable[[float], str] = number) -> str:
-    return f"{form(statistics.median(values))} ({form(min(values))}–{form(max(values))})"
-
-
-def measure(arguments: argparse.Namespace) -> dict[str, list[Figures]]:
-    """Returns the rounds of each store."""
-    rounds: dict[str, list[Figures]] = {store: [{} for _ in range(arguments.rounds)] for store in STORES}
-    for turn, workload, position in product(range(arguments.rounds), arguments.only, range(len(STORES))):
-        store = STORES[(turn + position) % len(STORES)]
-        figures = WORKLOADS[workload](store, arguments)
-        print(f"round {turn + 1}, {workload}, {store}: {'; '.join(map(number, figures.values()))}", file=sys.stderr)
-        rounds[store][turn].update(figures)
+def measure(stores: list[Contender], arguments: argparse.Namespace) -> dict[str, list[Figures]]:
+    """Returns the rounds of each store, by its title."""
+    rounds: dict[str, list[Figures]] = {store.title: [{} for _ in range(arguments.rounds)] for store in stores}
+    for turn, workload, position in product(range(arguments.rounds), arguments.only, range(len(stores))):
+        store, begun = stores[(turn + position) % len(stores)], time.monotonic()
+        figures = WORKLOADS[workload](store.kind, argparse.Namespace(**vars(arguments), baseline=store.binary))
+        run = f"round {turn + 1}, {workload}, {store.title}, {time.monotonic() - begun:.0f} s"
+        print(f"{run}: {'; '.join(map(number, figures.values()))}", file=sys.stderr)
+        rounds[store.title][turn].update(figures)
     return rounds
 
 
-def print_tables(rounds: dict[str, list[Figures]], titles: list[str]) -> None:
+def print_tables(rounds: dict[str, list[Figures]]) -> None:
+    others = [title for title in rounds if title != SUBJECT]
+    # The first is etcd, whose version is in the title of its own column.
+    ratio_titles = [f"{SUBJECT} / {title}" for title in ("etcd", *others[1:])]
+    caption = f"Medians of {len(rounds[SUBJECT])} rounds, with their range:"
     for table in (THROUGHPUT, LATENCY, CPU_TIME):
-        if labels := [label for unit, label in rounds[SYNOD][0] if unit == table]:
-            print_header(f"Medians of {len(rounds[SYNOD])} rounds, with their range:", table, *titles, "Synod / etcd")
+        if labels := [label for unit, label in rounds[SUBJECT][0] if unit == table]:
+            print_header(caption, table, *rounds, *ratio_titles)
         for label in labels:
-            values = {store: [figures[table, label] for figures in rounds[store]] for store in STORES}
-            ratios = [ours / theirs for ours, theirs in zip(values[SYNOD], values[ETCD], strict=True)]
-            print_row(label, *map(cell, values.values()), cell(ratios, "{:.2f}".format))
+            values = {title: [figures[table, label] for figures in rounds[title]] for title in rounds}
+            ratios = [list(map(operator.truediv, values[SUBJECT], values[title])) for title in others]
+            ratio_cells = [median_and_range(ratio, "{:.2f}".format) for ratio in ratios]
+            print_row(label, *map(median_and_range, values.values()), *ratio_cells)
+
+
+def baseline(text: str) -> Contender:
+    """Reads `TITLE=PATH`, or a path, whose title is then its version."""
+    title, separator, path = text.partition("=")
+    if not separator or os.path.exists(text):
+        title, path = "", text
+    binary = executable(path)
+    if not title:
+        version = subprocess.run([binary, "--version"], capture_output=True, text=True).stdout.split()
+        if len(version) < 2:
+            raise argparse.ArgumentTypeError(f"{path} --version prints no version")
+        title = f"release {version[1]}"
+    return Contender(title, BASELINE, binary)
 
 
 def parse() -> argparse.Namespace:
     workloads = list(WORKLOADS)
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--synod", type=executable, default="target/release/synod", help="the binary to measure")
-    parser.add_argument("--baseline", type=executable, required=True, help="the earlier release; ./dev builds the last one by default")
+    parser.add_argument(
+        "--baseline", type=baseline, action="append", default=[], dest="baselines", metavar="[TITLE=]PATH",
+        help="another build to compare with; may be repeated. ./dev builds the last release by default",
+    )
     parser.add_argument("--etcd", type=executable, help="the binary to compare with [default: version 3.5 or newer, installed or downloaded]")
     parser.add_argument("--only", type=among(*workloads), default=workloads, help=f"some of {','.join(workloads)}")
     parser.add_argument("--rounds", type=int, default=5, help="runs of each workload on each store [default: %(default)s]")
@@ -154,6 +189,9 @@ def parse() -> argparse.Namespace:
     arguments = parser.parse_args()
     if min(arguments.rounds, arguments.duration) < 1:
         parser.error("--rounds and --duration must be at least 1")
+    titles = [SUBJECT, *(store.title for store in arguments.baselines)]
+    if taken := [title for title in titles if titles.count(title) > 1 or title.startswith("etcd")]:
+        parser.error(f"the title '{taken[0]}' is taken: choose another with --baseline TITLE=PATH")
     if "apiserver" in arguments.only and not shutil.which("kube-apiserver"):
         parser.error("kube-apiserver is not in the path: install it, or select other workloads with --only")
     arguments.etcd = arguments.etcd or peer.find()
@@ -163,9 +201,8 @@ def parse() -> argparse.Namespace:
 def main() -> int:
     arguments = parse()
     etcd = "etcd " + ".".join(map(str, peer.version(arguments.etcd) or ()))
-    release = subprocess.run([arguments.baseline, "--version"], capture_output=True, text=True, check=True).stdout.split()[1]
     print(machine(), flush=True)
-    print_tables(measure(arguments), [etcd, "Synod", f"release {release}"])
+    print_tables(measure([Contender(etcd, ETCD), Contender(SUBJECT, SYNOD), *arguments.baselines], arguments))
     return 0
 
 

@@ -10,7 +10,7 @@ import signal
 import statistics
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 import generator
@@ -178,3 +178,9 @@ def table(runs: dict[str, list[dict[str, Figures]]]) -> str:
 
 def number(value: float) -> str:
     return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
+
+
+def median_and_range(values: Sequence[float], form: Callable[[float], str] = number) -> str:
+    """Formats the rounds of a figure. A single round has no range."""
+    median = form(statistics.median(values))
+    return f"{median} ({form(min(values))}–{form(max(values))})" if len(values) > 1 else median
