@@ -5,6 +5,9 @@ Five members on this machine: two in Virginia, which leads, two in Ireland, one 
 network namespace, so ICMP errors are delayed and rate-limited as on a real network. Both systems have their default timeouts. A client of the
 leader's neighbour starts a write every 20 ms; a pause is the longest time without an acknowledgement.
 
+The trials kill and freeze also run etcd-tuned, which has the timeouts that etcd's tuning guide recommends for these
+round trips: heartbeats every 200 ms, and an election timeout of 2 s.
+
 Short trials, for an idle machine:
   kill              kill -9 of the leader
   kill-busy         the same, while the neighbour's clients put 1,000 times per second
@@ -45,11 +48,12 @@ import failover_trials as trials
 import network
 import peer
 from clusters import Failed, run_script
+from failover_stage import ETCDS
 from failover_trials import Figures
 from options import among, executable
 from results import machine
 
-SYSTEMS = ("weights", "majority", "etcd")
+SYSTEMS = ("weights", "majority", *ETCDS)
 MEDIAN, LONGEST, WINS = "median pause, s", "longest pause, s", "won by the client's node"
 # The share by which throughput may be below the baseline's, to allow for noise.
 THROUGHPUT_TOLERANCE = 0.05
@@ -124,7 +128,7 @@ def report(results: dict[tuple[str, str], Figures | None]) -> int:
     for (name, system), figures in results.items():
         if figures is None:
             verdict, code = "FAILED", 1
-        elif system == "etcd":
+        elif system in ETCDS:
             verdict = ""
         elif missed := missed_targets(name, figures, results.get((name, "etcd"))):
             verdict, code = "MISSED: " + "; ".join(missed), 1
@@ -164,7 +168,7 @@ def parse() -> argparse.Namespace:
         parser.error("the trial slow-disk needs strace: apt-get install strace")
     if lack := network.missing():
         parser.error(lack)
-    if any(system == "etcd" for _, system in arguments.runs):
+    if any(system in ETCDS for _, system in arguments.runs):
         arguments.etcd = arguments.etcd or os.path.abspath(peer.find())
     return arguments
 

@@ -14,7 +14,7 @@ from typing import Any, Self
 
 from clusters import START_SECONDS, Etcd, Failed, Synod, fetch
 from network import Line, Network
-from regions import REGIONS, VIRGINIA, Far
+from regions import REGIONS, VIRGINIA, Far, FarEtcd
 from rig.polling import Poller
 
 # The quorum systems by name. The members m1 and m2 are in Virginia.
@@ -34,6 +34,10 @@ PUT = f"POST /v3/kv/put HTTP/1.0\r\nHost: localhost\r\nContent-Type: application
 
 class DefaultEtcd(Far, Etcd):
     """etcd with its default timeouts, which equal Synod's. Those that its manual recommends for these distances fail over later."""
+
+
+# The variants of etcd by name.
+ETCDS: dict[str, type[Far]] = {"etcd": DefaultEtcd, "etcd-tuned": FarEtcd}
 
 
 class ZonedSynod(Far, Synod):
@@ -56,10 +60,10 @@ class ZonedSynod(Far, Synod):
 def started(
     arguments: argparse.Namespace, system: str, line: Line = CLEAN, settings: Sequence[str] = (), reluctances: Sequence[int] = RELUCTANCES
 ) -> Iterator[Far]:
-    """A cluster that Virginia leads. `system` is etcd, or the name of one of Synod's quorum systems."""
+    """A cluster that Virginia leads. `system` is a key of ETCDS or of QUORUMS."""
     own = copy.copy(arguments)
     own.system, own.set, own.reluctances = QUORUMS.get(system), [*settings, *arguments.set], reluctances
-    kind = DefaultEtcd if system == "etcd" else ZonedSynod
+    kind = ETCDS.get(system, ZonedSynod)
     with Network(REGIONS, line) as network, kind(own, network) as cluster:
         cluster.led_from(VIRGINIA)
         yield cluster

@@ -74,7 +74,13 @@ def lose_leaders(
             cluster.restart(leader)
             returned[leader] = time.monotonic()
         wait_until("all members follow one leader", lambda: has_one_leader(cluster, ids))
-    return {"rounds": rounds, "median pause, s": statistics.median(pauses), "longest pause, s": max(pauses), "won by the client's node": wins}
+    return {
+        "rounds": rounds,
+        "median pause, s": statistics.median(pauses),
+        "shortest pause, s": min(pauses),
+        "longest pause, s": max(pauses),
+        "won by the client's node": wins,
+    }
 
 
 def is_connected(cluster: Far) -> bool:

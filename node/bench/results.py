@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from outages import Outage
-from rows import number
+from rows import median_and_range, number
 
 
 @dataclass(frozen=True)
@@ -65,7 +65,7 @@ class Results:
         print(f"  {self.outages[-1]}", file=sys.stderr)
 
     def tables(self) -> str:
-        """Markdown: medians of all rounds, and each outage by itself."""
+        """Markdown: medians of all rounds with their range, and each outage by itself."""
         if self.outages:
             head = f"| outage | Mbit/s | lost | clients in | system | {Outage.HEAD} |"
             return "\n".join([head, "|" + "---|" * (head.count("|") - 1), *self.outages])
@@ -78,9 +78,16 @@ class Results:
             peer = max((figures.rate for name, figures in middle.items() if name.startswith("etcd")), default=0.0)
             for name, figures in middle.items():
                 ratio = f"**{figures.rate / peer:.2f}×**" if peer and not name.startswith("etcd") else ""
-                told = ["–" if math.isnan(value) else number(value) for value in astuple(figures)] + [ratio]
+                columns = zip(*map(astuple, systems[name]), strict=True)
+                told = [*map(measured_cell, columns), ratio]
                 lines.append("| " + " | ".join([f"{cell.mbit:g}", f"{cell.loss:g} %", cell.clients_in, name, *told]) + " |")
         return "\n".join(lines)
+
+
+def measured_cell(rounds: tuple[float, ...]) -> str:
+    """Leaves out the rounds that have no figure, such as a latency when no request succeeded."""
+    values = [value for value in rounds if not math.isnan(value)]
+    return median_and_range(values) if values else "–"
 
 
 def machine() -> str:

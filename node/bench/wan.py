@@ -93,7 +93,12 @@ def started(arguments: argparse.Namespace, system: System, line: network.Line, l
     own = copy.copy(arguments)
     own.synod = own.etcd = binary
     with network.Network(REGIONS, line, control) as far, kind(own, far, late) as cluster:
-        yield cluster
+        try:
+            yield cluster
+        finally:
+            # A graceful shutdown would spend seconds on leadership transfers.
+            for process in cluster.processes:
+                process.kill()
 
 
 def outage(arguments: argparse.Namespace, system: System, line: network.Line, place: str, kind: str) -> outages.Outage:
@@ -167,7 +172,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--kubernetes", action="store_true", help="measure the kube-apiserver in the path on the first build instead")
     parser.add_argument("--check", action="store_true", help="only show what the links do to plain streams from Virginia to Ireland")
     parser.add_argument("--mebibytes", type=int, default=1024, help="what `copy` copies")
-    parser.add_argument("--rounds", type=int, default=1, help="the table has their medians")
+    parser.add_argument("--rounds", type=int, default=1, help="the table has their medians and ranges")
     parser.add_argument("--system", default="majority", help="Synod's quorum system")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of Synod's nodes")
     parser.add_argument("--dir", default=".", help="where data folders are made: choose the disk to measure")
