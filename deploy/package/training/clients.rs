@@ -63,17 +63,17 @@ pub fn run(duration: Duration, count: usize, ports: &[u16]) -> Result<()> {
     Ok(())
 }
 
-/// Watches a directory with previous values. The result receives a message for each response that has events.
+/// Watches a directory with previous values. The result receives a message once a response has events.
 fn watch(connection: &Connection, directory: &str, from: u64) -> Result<Receiver<()>> {
     let create = range_of(directory).number(3, from).number(4, 1).number(6, 1);
     let responses = connection.stream("Watch/Watch", &Message::default().bytes(1, create))?;
-    let (sender, receiver) = std::sync::mpsc::channel();
+    let (sender, receiver) = std::sync::mpsc::sync_channel(1);
     thread::spawn(move || {
-        let mut with_events = responses
+        let with_events = responses
             .iter()
             .flatten()
             .filter(|response| !response.get_last(11).0.is_empty());
-        with_events.try_for_each(|_| sender.send(()))
+        with_events.for_each(|_| _ = sender.try_send(()));
     });
     Ok(receiver)
 }

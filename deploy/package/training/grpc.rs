@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::io::{self, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -28,6 +28,8 @@ const DEFAULT_WINDOW: usize = 65_535;
 const RECEIVE_WINDOW: u32 = 4 << 20;
 const MAX_FRAME_BYTES: usize = 16_384;
 const MESSAGE_PREFIX_BYTES: usize = 5;
+/// The connection is not read while a stream has this many unread messages.
+const MAX_QUEUED_MESSAGES: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Connection {
@@ -45,7 +47,7 @@ struct State {
 
 struct Stream {
     /// Receives each message, and then `None`.
-    responses: Sender<Option<Message>>,
+    responses: SyncSender<Option<Message>>,
     received: Vec<u8>,
     unacknowledged: u32,
 }
@@ -107,7 +109,7 @@ impl Connection {
         state.send_window -= body.len();
         let id = state.next_stream;
         state.next_stream += 2;
-        let (responses, receiver) = channel();
+        let (responses, receiver) = sync_channel(MAX_QUEUED_MESSAGES);
         let stream = Stream {
             responses,
             received: Vec::new(),

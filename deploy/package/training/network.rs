@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,6 +12,7 @@ use crate::error::{Error, Result};
 const HOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 /// The delay in each direction. Nodes compress their traffic only if the round trip takes at least 5 ms.
 const DELAY: Duration = Duration::from_millis(4);
+const MAX_QUEUED_PACKETS: usize = 1024;
 
 /// Returns the first of `count` consecutive free ports. They are below the ports of outgoing connections.
 pub fn free_ports(count: u16) -> Result<u16> {
@@ -51,8 +52,8 @@ pub fn relay(port: u16, target: u16) -> Result<()> {
 }
 
 /// Returns a queue whose packets are sent when they are due. A packet that cannot be sent is lost, as on any network.
-fn delay_queue(socket: UdpSocket, target: SocketAddr) -> Sender<(Instant, Vec<u8>)> {
-    let (queue, packets) = channel::<(Instant, Vec<u8>)>();
+fn delay_queue(socket: UdpSocket, target: SocketAddr) -> SyncSender<(Instant, Vec<u8>)> {
+    let (queue, packets) = sync_channel::<(Instant, Vec<u8>)>(MAX_QUEUED_PACKETS);
     thread::spawn(move || {
         for (due, packet) in packets {
             thread::sleep(due.saturating_duration_since(Instant::now()));
