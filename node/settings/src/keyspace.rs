@@ -182,14 +182,17 @@ impl KeyspaceRecord {
         )
     }
 
-    /// Removes the directory and the record of the keyspace with this number, if they exist.
+    /// Durably removes the directory and the record of the keyspace with this number, if they exist.
     pub fn remove(data_dir: &Path, number: u64) -> std::io::Result<()> {
         let gone = |removed: std::io::Result<()>| match removed {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             removed => removed,
         };
         gone(fs::remove_dir_all(KeyspaceRecord::dir(data_dir, number)))?;
-        gone(fs::remove_file(data_dir.join(KEYSPACES_DIR).join(file_name(number))))
+        let parent = data_dir.join(KEYSPACES_DIR);
+        gone(fs::remove_file(parent.join(file_name(number))))?;
+        // A file system may release the space only once the removal is durable.
+        gone(fs::File::open(parent).and_then(|directory| directory.sync_all()))
     }
 
     /// Returns the directory of the keyspace with this number.
