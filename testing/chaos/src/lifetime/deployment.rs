@@ -80,6 +80,11 @@ impl Deployment {
         old.map(|(node, _)| *node).collect()
     }
 
+    /// Returns whether an upgrade has begun, but not finished.
+    pub(super) fn has_mixed_releases(&self) -> bool {
+        (1..self.machines.len()).contains(&self.outdated().len())
+    }
+
     /// Returns the URLs of this port on the nodes that get commands, separated by commas.
     pub(super) fn endpoints(&self, port: u16) -> String {
         let machines = self.machines.values();

@@ -69,6 +69,11 @@ impl Lifetime {
             self.rejoin().await?;
             self.converge().await?;
         }
+        // Nodes of different releases do not compare their rows.
+        while self.deployment.has_mixed_releases() {
+            self.restart(true).await?;
+            self.converge().await?;
+        }
         let workload = self.workload.as_mut().context("no workload runs")?;
         workload.finish_operations().await;
         let (name, connector) = (workload.target.keyspace.clone(), &self.deployment.connector);
