@@ -14,7 +14,6 @@ from kube_client import Client, Watch, put_op
 from kube_objects import LEASES, POD_BYTES, PODS, RANDOM, key, put_pod, value
 
 POD_COUNT, UPDATED_PODS, SMALL_KEYS, SMALL_BYTES = 500, 4, 256, 256
-WARM_UP_ROUNDS = 4
 SETTLE_SECONDS = 1
 # A multiple of the periods of the node's timers.
 IDLE_SECONDS = 5
@@ -83,11 +82,13 @@ class Workload:
     rounds: int
     # The requests of a round arrive in one TCP write, so the node batches them in the same way in every run.
     round_size: int = 1
+    warm_up_rounds: int = 4
 
 
 # Reads come first, so that they find one version of each key. 44 rounds of puts fill the write buffer once.
+# If a first, slow read has loaded code from the disk, the node offloads the next 1,000. Its warm-up outlasts these.
 WORKLOADS = {
-    "read": Workload("linearizable read of 256 bytes, 64 at a time", reads, 16, 64),
+    "read": Workload("linearizable read of 256 bytes, 64 at a time", reads, 16, 64, warm_up_rounds=40),
     "list": Workload("list of 500 Pods of 3 kB", lists, 16),
     "put": Workload("put of 256 bytes", puts, 300),
     "put-64": Workload("the same, 64 at a time", puts, 44, 64),
@@ -117,7 +118,7 @@ async def measure_workload(node: CountedNode, name: str) -> Cost:
         await asyncio.sleep(SETTLE_SECONDS)
         with node.window(f"{name}-idle") as idle:
             await asyncio.sleep(IDLE_SECONDS)
-        for _ in range(WARM_UP_ROUNDS):
+        for _ in range(workload.warm_up_rounds):
             await send_round()
         with node.window(name) as busy:
             for _ in range(workload.rounds):
