@@ -5,15 +5,14 @@ use std::time::Duration;
 use http::HeaderMap;
 use tonic::metadata::MetadataMap;
 
+use crate::headers::find_header;
+
 /// No request can be served faster than this, so a shorter timeout counts as expired.
 const MIN_TIMEOUT: Duration = Duration::from_micros(10);
 
 /// Returns whether the client's deadline has already expired.
 pub(super) fn is_expired(headers: &HeaderMap) -> bool {
-    let limit = headers
-        .get("grpc-timeout")
-        .and_then(|value| parse(value.to_str().ok()?));
-    limit.is_some_and(|limit| limit < MIN_TIMEOUT)
+    timeout_in(headers).is_some_and(|limit| limit < MIN_TIMEOUT)
 }
 
 /// Returns the time available for a request: the [client's timeout](client_timeout), capped at `default`.
@@ -23,13 +22,15 @@ pub(super) fn request_timeout(metadata: &MetadataMap, default: Duration) -> Dura
 
 /// Returns the client's timeout, if it set one, minus a margin for the response to reach the client.
 pub(super) fn client_timeout(metadata: &MetadataMap) -> Option<Duration> {
-    let limit = metadata
-        .get("grpc-timeout")
-        .and_then(|value| parse(value.to_str().ok()?))?;
+    let limit = timeout_in(metadata.as_ref())?;
     let margin = (limit / 10)
         .clamp(Duration::from_millis(10), Duration::from_millis(300))
         .min(limit / 2);
     Some(limit - margin)
+}
+
+fn timeout_in(headers: &HeaderMap) -> Option<Duration> {
+    parse(find_header(headers, "grpc-timeout")?.to_str().ok()?)
 }
 
 /// Parses gRPC's timeout format: up to eight digits and a unit.

@@ -18,7 +18,7 @@
 //! | [`request_memory`] | limits the memory of requests |
 //! | [`error`] | converts errors to those of etcd |
 //! | [`client_ca_gate`] | closes a keyspace whose own client CA is not loaded |
-//! | [`store`], [`context`], [`deadline`], [`descriptors`] | shared types and helpers |
+//! | [`store`], [`context`], [`deadline`], [`descriptors`], [`headers`] | shared types and helpers |
 //!
 //! A write is validated, encoded and proposed, and the node's applier provides the result. A linearizable read first
 //! asks the cluster how recent the local state must be, and then reads that state. Any node can serve such a read, and
@@ -35,6 +35,7 @@ mod deadline;
 mod descriptors;
 mod edge;
 pub mod error;
+mod headers;
 pub mod listen;
 pub mod probes;
 mod reads;

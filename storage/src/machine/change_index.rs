@@ -16,7 +16,7 @@
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::mutant::{StorageMutant, mutated};
 use super::reply::Revision;
@@ -80,9 +80,15 @@ struct StoredChange<'k> {
     revision_increase: i64,
     ordinal: u32,
     shared_key_bytes: usize,
+    #[serde(serialize_with = "serialize_bytes")]
     key_suffix: &'k [u8],
     deleted: bool,
     previous: PreviousVersion,
+}
+
+/// Writes a slice at once. By default serde writes it byte by byte, with the same result.
+fn serialize_bytes<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_bytes(bytes)
 }
 
 /// The range of revisions that the index covers.

@@ -7,6 +7,8 @@
 //!
 //! Table keys from `z` on are reserved for the implementation of the tables.
 
+use memchr::memchr;
+
 use crate::tables::SUFFIX_LEN;
 
 /// The progress of the state machine.
@@ -114,7 +116,7 @@ pub(super) fn push_group(table_key: &mut Vec<u8>, key: &[u8]) {
 fn push_escaped(table_key: &mut Vec<u8>, key: &[u8]) {
     table_key.push(VERSIONS);
     let mut rest = key;
-    while let Some(zero) = rest.iter().position(|byte| *byte == 0) {
+    while let Some(zero) = memchr(0, rest) {
         table_key.extend_from_slice(&rest[..=zero]);
         table_key.push(ESCAPED_ZERO);
         rest = &rest[zero + 1..];
@@ -178,7 +180,7 @@ pub(super) fn parse(table_key: &[u8], key: &mut Vec<u8>) -> Option<i64> {
     key.clear();
     let (group, revision) = split(table_key)?;
     let mut rest = group.strip_prefix(&[VERSIONS])?.strip_suffix(&END_MARK)?;
-    while let Some(zero) = rest.iter().position(|byte| *byte == 0) {
+    while let Some(zero) = memchr(0, rest) {
         if rest.get(zero + 1) != Some(&ESCAPED_ZERO) {
             return None;
         }

@@ -65,19 +65,15 @@ impl PendingVersions {
             record,
             large,
         };
-        match self.keys.get_mut(key) {
-            None => {
-                self.keys.insert(key.clone(), vec![version]);
-            }
-            Some(versions) => match versions.last_mut() {
-                Some(last) if last.revision == revision => {
-                    *last = PendingVersion {
-                        previous: last.previous,
-                        ..version
-                    }
+        let versions = self.keys.entry(key.clone()).or_insert_with(|| Vec::with_capacity(1));
+        match versions.last_mut() {
+            Some(last) if last.revision == revision => {
+                *last = PendingVersion {
+                    previous: last.previous,
+                    ..version
                 }
-                _ => versions.push(version),
-            },
+            }
+            _ => versions.push(version),
         }
     }
 

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use engine::trace_parent::TraceParent;
-use http::{HeaderMap, HeaderName};
+use http::HeaderMap;
 use proto::etcdserverpb::auth_server::AuthServer;
 use proto::etcdserverpb::cluster_server::ClusterServer;
 use proto::etcdserverpb::kv_server::{Kv, KvServer};
@@ -23,6 +23,7 @@ use tonic::{Request, Status};
 use super::fast_path::call::{self, KvReply, KvReplyFuture, Message};
 use super::request_budget::RequestBudget;
 use crate::Api;
+use crate::headers::find_header;
 use crate::reads::budget::ResponseBudget;
 use crate::reads::range_encoder;
 use crate::services::admission::DelayedMarker;
@@ -172,7 +173,7 @@ impl ServiceRouter {
             self.cluster.clone().call(RequestHost::attach(request))
         } else if path.starts_with("/etcdserverpb.Maintenance/") {
             self.maintenance.clone().call(request)
-        } else if self.api.is_auth_enabled() || has_token(|name| request.headers().contains_key(name)) {
+        } else if self.api.is_auth_enabled() || has_token(request.headers()) {
             self.guarded.call(request)
         } else {
             self.unguarded.call(request)
@@ -203,12 +204,11 @@ impl ServiceRouter {
 
     fn call_kv_now(&self, request: Request<Message>) -> KvReplyFuture {
         let parent = trace_parent(request.metadata().as_ref());
-        let call: KvReplyFuture =
-            if self.api.is_auth_enabled() || has_token(|name| request.metadata().contains_key(name)) {
-                Box::pin(call::handle(self.guarded.handler.clone(), request))
-            } else {
-                Box::pin(call::handle(self.unguarded.handler.clone(), request))
-            };
+        let call: KvReplyFuture = if self.api.is_auth_enabled() || has_token(request.metadata().as_ref()) {
+            Box::pin(call::handle(self.guarded.handler.clone(), request))
+        } else {
+            Box::pin(call::handle(self.unguarded.handler.clone(), request))
+        };
         with_trace_parent(parent, call)
     }
 }
@@ -216,8 +216,7 @@ impl ServiceRouter {
 type BoxedCall<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 fn trace_parent(headers: &HeaderMap) -> Option<TraceParent> {
-    static NAME: HeaderName = HeaderName::from_static(TraceParent::HEADER);
-    TraceParent::parse(headers.get(&NAME)?.as_bytes())
+    TraceParent::parse(find_header(headers, TraceParent::HEADER)?.as_bytes())
 }
 
 fn with_trace_parent<T: 'static>(parent: Option<TraceParent>, call: BoxedCall<T>) -> BoxedCall<T> {

@@ -98,7 +98,8 @@ impl Api {
                     (false, _) => read_or_estimate(store, &client, &range, reservation, usize::MAX, wanted),
                 }
             };
-            attempt = Some(self.read_on_pool(until, read).await?);
+            // The box keeps the futures of inline reads small.
+            attempt = Some(Box::pin(self.read_on_pool(until, read)).await?);
         }
     }
 

@@ -79,8 +79,8 @@ impl Api {
         }
         let store = self.inner.store.clone();
         let attempt = move || (read(&*store, &|| false), read);
-        self.wait_with_deadline(until, short_reads.run_offloaded(attempt))
-            .await?
+        // The box keeps the futures of inline reads small.
+        Box::pin(self.wait_with_deadline(until, short_reads.run_offloaded(attempt))).await?
     }
 
     /// Runs a read on the reader pool, until it completes, the client disconnects or `until` is reached.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::metrics::{ClientOperation, Consistency};
+use engine::metrics::{ClientOperation, Consistency, RequestGuard};
 use engine::requests::RequestError;
 use engine::slow_requests::RequestStage;
 use engine::throttle::{AdmissionPermit, RequestCost};
@@ -47,48 +47,52 @@ fn max_requested_revision(txn: &TxnRequest) -> i64 {
 impl Kv for Api {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         let consistency = Consistency::of(request.get_ref().serializable);
-        self.with_metrics(ClientOperation::Range, consistency, self.serve_range(request))
-            .await
+        let guard = self.inner.metrics.start_request(ClientOperation::Range, consistency);
+        let result = self.serve_range(request).await;
+        guard.finish(&result);
+        result
     }
 
     type RangeStreamStream = RangeChunkStream;
 
     async fn range_stream(&self, request: Request<RangeRequest>) -> Result<Response<RangeChunkStream>, Status> {
         let consistency = Consistency::of(request.get_ref().serializable);
-        self.with_metrics(ClientOperation::Range, consistency, self.stream_range(request))
-            .await
+        let guard = self.inner.metrics.start_request(ClientOperation::Range, consistency);
+        let result = self.stream_range(request).await;
+        guard.finish(&result);
+        result
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        self.with_metrics(ClientOperation::Put, Consistency::Linearizable, self.serve_put(request))
-            .await
+        let guard = self.start_write(ClientOperation::Put);
+        let result = self.serve_put(request).await;
+        guard.finish(&result);
+        result
     }
 
     async fn delete_range(
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        self.with_metrics(
-            ClientOperation::Delete,
-            Consistency::Linearizable,
-            self.serve_delete_range(request),
-        )
-        .await
+        let guard = self.start_write(ClientOperation::Delete);
+        let result = self.serve_delete_range(request).await;
+        guard.finish(&result);
+        result
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let consistency = Consistency::of(is_serializable(request.get_ref()));
-        self.with_metrics(ClientOperation::Txn, consistency, self.serve_txn(request))
-            .await
+        let guard = self.inner.metrics.start_request(ClientOperation::Txn, consistency);
+        let result = self.serve_txn(request).await;
+        guard.finish(&result);
+        result
     }
 
     async fn compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
-        self.with_metrics(
-            ClientOperation::Compact,
-            Consistency::Linearizable,
-            self.serve_compact(request),
-        )
-        .await
+        let guard = self.start_write(ClientOperation::Compact);
+        let result = self.serve_compact(request).await;
+        guard.finish(&result);
+        result
     }
 }
 
@@ -253,12 +257,7 @@ impl Api {
             .map_err(|failure| from_read_failure(failure, &self.status()))
     }
 
-    async fn with_metrics<T>(
-        &self,
-        operation: ClientOperation,
-        consistency: Consistency,
-        call: impl Future<Output = Result<Response<T>, Status>>,
-    ) -> Result<Response<T>, Status> {
-        self.inner.metrics.request(operation, consistency, call).await
+    fn start_write(&self, operation: ClientOperation) -> RequestGuard<'_> {
+        self.inner.metrics.start_request(operation, Consistency::Linearizable)
     }
 }

@@ -10,18 +10,19 @@ use tonic::metadata::MetadataMap;
 use super::watch::closed_status;
 use crate::Api;
 use crate::context::stopped;
+use crate::headers::find_header;
 
 const HAS_LEADER: &str = "hasleader";
 
 /// Returns whether the client requires a leader. Such a client prefers an error to being served by a node without a
 /// leader.
 pub(crate) fn needs_leader(metadata: &MetadataMap) -> bool {
-    metadata.get(HAS_LEADER).is_some_and(|value| value == "true")
+    headers_need_leader(metadata.as_ref())
 }
 
 /// Like [`needs_leader`], for the headers of a call that has not been decoded yet.
 pub(crate) fn headers_need_leader(headers: &HeaderMap) -> bool {
-    headers.get(HAS_LEADER).is_some_and(|value| value == "true")
+    find_header(headers, HAS_LEADER).is_some_and(|value| value == "true")
 }
 
 impl Api {

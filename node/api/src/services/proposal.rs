@@ -84,9 +84,14 @@ impl Api {
         let mut timer = self.timer(P::METHOD, payload.len());
         let turn = self.throttle(RequestCost::Write(payload.len()), timeout).await?;
         timer.enter(RequestStage::Consensus);
-        let proposed = self.inner.requests.propose_deferring_reads(payload, turn.remaining);
         let forwarded = self.status().leader != Some(self.inner.identity.member);
-        let answer = self.inner.metrics.proposal(operation, forwarded, proposed).await;
+        let guard = self.inner.metrics.start_proposal(operation, forwarded);
+        let answer = self
+            .inner
+            .requests
+            .propose_deferring_reads(payload, turn.remaining)
+            .await;
+        guard.finish(&answer);
         let (applied, reads) = answer.map_err(|failure| from_failure(failure, &self.status()))?;
         let (revision, reply) = self.read_reply::<P>(Ok(applied))?;
         Ok((revision, reply, reads))

@@ -18,6 +18,7 @@ use tracing::Span;
 
 use super::DriverError;
 use super::apply_batch::ApplyBatch;
+use super::core_sender::send_blocking;
 use crate::leases::LeaseTable;
 use crate::requests::PendingRequests;
 
@@ -172,7 +173,7 @@ impl<T: Tables> ApplierThread<T> {
                 return;
             }
             late.drain(..).for_each(|(id, applied)| waiters.applied(id, applied));
-            if self.core.blocking_send(Input::Applied(last)).is_err() {
+            if !send_blocking(&self.core, Input::Applied(last)) {
                 return;
             }
         }

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use paxos::effect::Input;
 use tokio::sync::mpsc;
+use tokio::sync::mpsc::error::TrySendError;
 
 /// A sender to the current core. All clones send to the same core.
 #[derive(Clone, Default)]
@@ -20,7 +21,17 @@ impl CoreSender {
         let core = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(core) = &*core {
             // A closed channel means that the core has stopped.
-            let _ = core.blocking_send(input);
+            send_blocking(core, input);
         }
+    }
+}
+
+/// Sends an input from outside the runtime, and blocks while the queue is full. Returns whether the core is running.
+pub(super) fn send_blocking(core: &mpsc::Sender<Input>, input: Input) -> bool {
+    // The queue is rarely full, and `blocking_send` always builds and moves a future.
+    match core.try_send(input) {
+        Ok(()) => true,
+        Err(TrySendError::Full(input)) => core.blocking_send(input).is_ok(),
+        Err(TrySendError::Closed(_)) => false,
     }
 }

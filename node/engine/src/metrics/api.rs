@@ -246,60 +246,29 @@ impl ApiMetrics {
         self.inner.logins[usize::from(busy)].inc();
     }
 
-    /// Counts and times one request. If the client disconnects first, the in-flight gauge is decremented and nothing
-    /// else is recorded.
-    pub async fn request<T>(
-        &self,
-        operation: ClientOperation,
-        consistency: Consistency,
-        call: impl Future<Output = Result<T, tonic::Status>>,
-    ) -> Result<T, tonic::Status> {
-        let begin = Instant::now();
-        let inflight = InflightGuard::enter(&self.inner.inflight);
-        let result = call.await;
-        drop(inflight);
-        let code = result.as_ref().map_or_else(ResultCode::of, |_| ResultCode::Ok);
-        self.inner.requests[operation as usize][code as usize].inc();
-        self.inner.durations[operation as usize][consistency as usize].observe(begin.elapsed().as_secs_f64());
-        result
+    /// Starts to measure a request.
+    ///
+    /// This returns a guard because a wrapper around the request's future would copy that large future several times.
+    #[must_use]
+    pub fn start_request(&self, operation: ClientOperation, consistency: Consistency) -> RequestGuard<'_> {
+        self.inner.inflight.inc();
+        RequestGuard {
+            metrics: &self.inner,
+            operation,
+            consistency,
+            begin: Instant::now(),
+        }
     }
 
-    /// Counts and times one proposal.
-    pub async fn proposal<T>(
-        &self,
-        operation: ClientOperation,
-        forwarded: bool,
-        proposal: impl Future<Output = Result<T, RequestError>>,
-    ) -> Result<T, RequestError> {
-        let inner = &*self.inner;
-        let begin = Instant::now();
-        let mut abandoned = AbandonGuard {
-            counter: &inner.abandoned,
-            armed: true,
-        };
-        let result = proposal.await;
-        abandoned.armed = false;
-        match &result {
-            Ok(_) => {
-                inner.committed.inc();
-                inner.consensus[operation as usize][usize::from(forwarded)].observe(begin.elapsed().as_secs_f64());
-            }
-            Err(RequestError::Refused(refusal)) => {
-                inner.rejected.inc();
-                inner.rejections.with_label_values(&[rejection(*refusal)]).inc();
-            }
-            Err(
-                RequestError::MemberNotReady(_)
-                | RequestError::OutsidePlacement(_)
-                | RequestError::StateIncomplete
-                | RequestError::ChangeInProgress
-                | RequestError::PeerUnchecked(_)
-                | RequestError::ChangeLockLost,
-            ) => inner.rejected.inc(),
-            Err(RequestError::Unknown(UnknownOutcome::TimedOut)) => inner.timed_out.inc(),
-            Err(RequestError::Unknown(UnknownOutcome::LeaderChanged) | RequestError::Stopping) => inner.abandoned.inc(),
+    /// Starts to measure a proposal.
+    #[must_use]
+    pub fn start_proposal(&self, operation: ClientOperation, forwarded: bool) -> ProposalGuard<'_> {
+        ProposalGuard {
+            metrics: &self.inner,
+            duration: &self.inner.consensus[operation as usize][usize::from(forwarded)],
+            outcome: &self.inner.abandoned,
+            begin: Instant::now(),
         }
-        result
     }
 
     /// Returns the current counter values, from which the summary of the last minute is computed.
@@ -369,32 +338,69 @@ pub(super) struct RequestTotals {
     pub(super) revision: i64,
 }
 
-struct InflightGuard<'a>(&'a IntGauge);
+/// A request in flight. If its client disconnects before [`RequestGuard::finish`], nothing else is recorded.
+pub struct RequestGuard<'a> {
+    metrics: &'a ApiMetricsInner,
+    operation: ClientOperation,
+    consistency: Consistency,
+    begin: Instant,
+}
 
-impl InflightGuard<'_> {
-    fn enter(gauge: &IntGauge) -> InflightGuard<'_> {
-        gauge.inc();
-        InflightGuard(gauge)
+impl RequestGuard<'_> {
+    /// Records the request's result and duration.
+    pub fn finish<T>(self, result: &Result<T, tonic::Status>) {
+        let code = result.as_ref().map_or_else(ResultCode::of, |_| ResultCode::Ok);
+        let (operation, seconds) = (self.operation as usize, self.begin.elapsed().as_secs_f64());
+        self.metrics.requests[operation][code as usize].inc();
+        self.metrics.durations[operation][self.consistency as usize].observe(seconds);
     }
 }
 
-impl Drop for InflightGuard<'_> {
+impl Drop for RequestGuard<'_> {
     fn drop(&mut self) {
-        self.0.dec();
+        self.metrics.inflight.dec();
     }
 }
 
-/// Counts a proposal as abandoned if its client disconnects before the response.
-struct AbandonGuard<'a> {
-    counter: &'a IntCounter,
-    armed: bool,
+/// A pending proposal. It counts as abandoned if its client disconnects before [`ProposalGuard::finish`].
+pub struct ProposalGuard<'a> {
+    metrics: &'a ApiMetricsInner,
+    duration: &'a Histogram,
+    /// The counter that is incremented when the guard is dropped.
+    outcome: &'a IntCounter,
+    begin: Instant,
 }
 
-impl Drop for AbandonGuard<'_> {
+impl ProposalGuard<'_> {
+    /// Records the proposal's outcome, and its duration if it was committed.
+    pub fn finish<T>(mut self, result: &Result<T, RequestError>) {
+        let metrics = self.metrics;
+        self.outcome = match result {
+            Ok(_) => {
+                self.duration.observe(self.begin.elapsed().as_secs_f64());
+                &metrics.committed
+            }
+            Err(RequestError::Refused(refusal)) => {
+                metrics.rejections.with_label_values(&[rejection(*refusal)]).inc();
+                &metrics.rejected
+            }
+            Err(
+                RequestError::MemberNotReady(_)
+                | RequestError::OutsidePlacement(_)
+                | RequestError::StateIncomplete
+                | RequestError::ChangeInProgress
+                | RequestError::PeerUnchecked(_)
+                | RequestError::ChangeLockLost,
+            ) => &metrics.rejected,
+            Err(RequestError::Unknown(UnknownOutcome::TimedOut)) => &metrics.timed_out,
+            Err(RequestError::Unknown(UnknownOutcome::LeaderChanged) | RequestError::Stopping) => &metrics.abandoned,
+        };
+    }
+}
+
+impl Drop for ProposalGuard<'_> {
     fn drop(&mut self) {
-        if self.armed {
-            self.counter.inc();
-        }
+        self.outcome.inc();
     }
 }
 
@@ -404,37 +410,31 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn requests_and_proposals_are_counted_by_how_they_end() {
+    #[test]
+    fn requests_and_proposals_are_counted_by_how_they_end() {
         let registry = Registry::new();
         let metrics = ApiMetrics::new(&registry);
-        let done = async { Ok::<_, tonic::Status>(()) };
+        let start = |operation| metrics.start_request(operation, Consistency::Linearizable);
+        start(ClientOperation::Put).finish(&Ok(()));
+        let late = tonic::Status::unavailable("etcdserver: request timed out");
         metrics
-            .request(ClientOperation::Put, Consistency::Linearizable, done)
-            .await
-            .expect("it is done");
-        let late = async { Err::<(), _>(tonic::Status::unavailable("etcdserver: request timed out")) };
-        metrics
-            .request(ClientOperation::Range, Consistency::Stale, late)
-            .await
-            .expect_err("it is late");
+            .start_request(ClientOperation::Range, Consistency::Stale)
+            .finish::<()>(&Err(late));
         let mut corrupt = tonic::Status::data_loss(KvError::Corrupt.to_string());
         corrupt.set_source(std::sync::Arc::new(KvError::Corrupt));
-        let corrupt = async { Err::<(), _>(corrupt) };
-        metrics
-            .request(ClientOperation::Delete, Consistency::Linearizable, corrupt)
-            .await
-            .expect_err("no client may write");
-        let refused = async { Err(RequestError::Refused(RejectionReason::NoQuorum)) };
-        metrics
-            .proposal::<()>(ClientOperation::Put, true, refused)
-            .await
-            .expect_err("it is refused");
-        drop(metrics.proposal::<()>(ClientOperation::Put, true, std::future::pending()));
+        start(ClientOperation::Delete).finish::<()>(&Err(corrupt));
+        let disconnected = start(ClientOperation::Txn);
+        assert_eq!(metrics.inner.inflight.get(), 1);
+        drop(disconnected);
+
+        let propose = || metrics.start_proposal(ClientOperation::Put, true);
+        propose().finish(&Ok(()));
+        propose().finish::<()>(&Err(RequestError::Refused(RejectionReason::NoQuorum)));
+        drop(propose());
         let totals = metrics.totals();
         assert_eq!(
             (totals.ok, totals.failed, totals.proposals, totals.rejected),
-            (1, 2, 1, 1)
+            (1, 2, 3, 1)
         );
         let text = prometheus::TextEncoder::new()
             .encode_to_string(&registry.gather())
@@ -445,6 +445,9 @@ mod tests {
             "synod_client_requests_total{code=\"unavailable\",op=\"delete\"} 1",
             "synod_proposal_rejections_total{reason=\"no_quorum\"} 1",
             "synod_proposal_rejections_total{reason=\"draining\"} 0",
+            "synod_proposals_total{outcome=\"committed\"} 1",
+            "synod_proposals_total{outcome=\"abandoned\"} 1",
+            "synod_consensus_duration_seconds_count{op=\"put\",path=\"forwarded\"} 1",
             "synod_client_inflight_requests 0",
         ] {
             assert!(text.contains(line), "{line} is missing in\n{text}");

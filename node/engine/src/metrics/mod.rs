@@ -59,7 +59,7 @@ pub mod verdict;
 mod watches;
 mod writes;
 
-pub use api::{ApiMetrics, ClientOperation, Consistency, ResultCode, StreamGuard};
+pub use api::{ApiMetrics, ClientOperation, Consistency, ProposalGuard, RequestGuard, ResultCode, StreamGuard};
 pub use audit::AuditMetrics;
 pub use backup::BackupMetrics;
 pub use canary::CanaryMetrics;

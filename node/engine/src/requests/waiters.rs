@@ -1,9 +1,9 @@
 //! The table of requests that wait for a response.
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use foldhash::HashMap;
 use paxos::effect::Input;
 use paxos::{CommandId, Outcome, RequestId};
 use storage::machine::reply::CommandResult;

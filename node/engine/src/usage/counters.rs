@@ -2,10 +2,10 @@
 
 use std::borrow::Borrow;
 use std::cmp::Reverse;
-use std::collections::HashMap;
 use std::hash::Hash;
 
 use admin_api::usage::Traffic;
+use foldhash::HashMap;
 
 const MAX_ROWS: usize = 2048;
 
@@ -24,7 +24,7 @@ pub(super) struct TrafficCounters<K> {
 impl<K: Hash + Eq> TrafficCounters<K> {
     pub(super) fn new() -> TrafficCounters<K> {
         TrafficCounters {
-            rows: HashMap::new(),
+            rows: HashMap::default(),
             has_evicted: false,
         }
     }

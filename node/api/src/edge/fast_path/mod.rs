@@ -221,11 +221,13 @@ where
                 return Pin::new(&mut self.socket).poll_flush(cx);
             }
             while !self.responses.out.is_empty() {
-                let hyper_output = ready!(Pin::new(&mut self.socket).poll_write(cx, &self.responses.out))?;
-                if hyper_output == 0 {
-                    return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+                let out = &mut self.responses.out;
+                match ready!(Pin::new(&mut self.socket).poll_write(cx, out))? {
+                    0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                    // After `advance`, the next frames would be moved to the front when they reach the buffer's end.
+                    written if written == out.len() => out.clear(),
+                    written => out.advance(written),
                 }
-                self.responses.out.advance(hyper_output);
                 self.made_progress = true;
             }
         }

@@ -4,10 +4,11 @@
 //! therefore passes the client's window on to hyper in small increments. If hyper sends more data than the real window
 //! allows, the excess frames are buffered here. The excess is at most one increment.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use foldhash::HashMap;
 use futures_util::future::AbortHandle;
 use h2::Reason;
 use tonic::Status;
@@ -122,7 +123,7 @@ impl ResponseWriter {
     pub(super) fn new() -> ResponseWriter {
         ResponseWriter {
             out: BytesMut::new(),
-            streams: HashMap::new(),
+            streams: HashMap::default(),
             send_queue: VecDeque::new(),
             evicted: Vec::new(),
             window: DEFAULT_WINDOW,
@@ -197,7 +198,7 @@ impl ResponseWriter {
             self.out = BytesMut::new();
         }
         if self.streams.is_empty() && self.streams.capacity() > RETAINED_STREAMS {
-            self.streams = HashMap::new();
+            self.streams = HashMap::default();
             self.send_queue = VecDeque::new();
         }
     }

@@ -26,6 +26,7 @@ use tonic::{Code, Request, Response, Status};
 use super::token;
 use crate::context::CertificateName;
 use crate::error::{from_kv_error, from_read_failure, is_kv_error, state_unavailable};
+use crate::headers::find_header;
 use crate::{Api, deadline};
 
 /// The revision of the users and roles at which a request was authorized.
@@ -92,13 +93,13 @@ fn is_auth_error(refused: &Status) -> bool {
 
 /// Returns whether a request carries a token. Its client may have logged in through a node that is ahead of this one,
 /// so the request needs the guard even while authentication is disabled here.
-pub(crate) fn has_token(has_header: impl Fn(&str) -> bool) -> bool {
-    TOKEN_HEADERS.into_iter().any(has_header)
+pub(crate) fn has_token(headers: &HeaderMap) -> bool {
+    token_in(headers).is_some()
 }
 
 /// Returns the token of a request, which may be invalid.
 pub(crate) fn token_in(headers: &HeaderMap) -> Option<&HeaderValue> {
-    TOKEN_HEADERS.into_iter().find_map(|name| headers.get(name))
+    TOKEN_HEADERS.into_iter().find_map(|name| find_header(headers, name))
 }
 
 /// Returns the current Unix time in seconds.
@@ -334,7 +335,7 @@ impl AuthGuard {
                 // The call had no effect, because users or roles have changed. Authorize it again.
                 Err(status)
                     if is_kv_error(&status, KvError::AuthMoved)
-                        && (rights.is_some() || has_token(|name| metadata.contains_key(name))) => {}
+                        && (rights.is_some() || has_token(metadata.as_ref())) => {}
                 done => return done,
             }
         }

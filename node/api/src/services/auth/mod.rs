@@ -230,7 +230,7 @@ impl Auth for AuthGuard {
             })
         };
         // As in etcd 3.7, the call needs no login, but a token must be valid.
-        if has_token(|name| request.metadata().contains_key(name)) {
+        if has_token(request.metadata().as_ref()) {
             self.query(request, |_, _| Ok(()), status).await
         } else {
             self.api.query_users(request, status).await
