@@ -25,7 +25,7 @@ COPY = re.compile(r"__mem(move|p?cpy)(_chk)?_erms")
 COPY_OVERHEAD = 10
 ALLOCATE = re.compile(
     r"(__rustc::)?__rust_(re)?alloc(_zeroed)?|operator new.*|(m|c|re|aligned_)alloc|(posix_)?memalign"
-    r"|mi_((m|z|c|re)alloc|new)(_aligned)?(_nothrow)?"
+    r"|mi_(w?(m|z|c|re)alloc|new)\w*"
 )
 ALLOCATOR = re.compile(rf"{ALLOCATE.pattern}|(__rustc::)?__rust_dealloc|operator delete.*|c?free|_?mi_.*")
 # Recursion depths, symbol versions, and hashes that differ between builds.
