@@ -178,7 +178,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--synod", type=executable, default="target/release/synod", help="the binary to measure")
     parser.add_argument(
         "--baseline", type=baseline, action="append", default=[], dest="baselines", metavar="[TITLE=]PATH",
-        help="another build to compare with; may be repeated. ./dev builds the last release by default",
+        help="another build to compare with; may be repeated. ./dev uses the build of ./dev install by default",
     )
     parser.add_argument("--etcd", type=executable, help="the binary to compare with [default: version 3.5 or newer, installed or downloaded]")
     parser.add_argument("--only", type=among(*workloads), default=workloads, help=f"some of {','.join(workloads)}")
