@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tonic::Status;
 use tracing::error;
 
-use super::encoder::{FRAME_BYTES, FrameQueue, event_len};
+use super::encoder::{EventSizer, FRAME_BYTES, FrameQueue, event_len};
 
 /// Limits the parts that are being read, and so their memory, over all keyspaces.
 static READ_PERMITS: Semaphore = Semaphore::const_new(4);
@@ -25,6 +25,7 @@ pub(super) fn frames(
     revision: DeferredRevision,
     envelope: WatchResponse,
     max_bytes: usize,
+    sizer: Option<EventSizer>,
 ) -> BoxStream<'static, Result<Bytes, Status>> {
     let sender = RevisionSender {
         is_length_due: !revision.fragment,
@@ -33,6 +34,7 @@ pub(super) fn frames(
             revision,
             envelope,
             max_bytes,
+            sizer,
         }),
         part: EncodedPart::default(),
         offset: 0,
@@ -46,6 +48,7 @@ struct PartSource {
     revision: DeferredRevision,
     envelope: WatchResponse,
     max_bytes: usize,
+    sizer: Option<EventSizer>,
 }
 
 #[derive(Default)]
@@ -69,7 +72,7 @@ impl PartSource {
     /// Encodes a part. Also returns its frame at `offset`, so that the client progresses even if it is evicted at once.
     fn encode(&self, at: &PartPosition, offset: usize) -> Result<(EncodedPart, Bytes), Status> {
         let part = self.read(at)?;
-        let mut frames = FrameQueue::default();
+        let mut frames = FrameQueue::new(self.sizer);
         let mut rest = &part.events[..];
         loop {
             let (mut count, mut bytes) = (0, 0);
@@ -81,6 +84,7 @@ impl PartSource {
             }
             if self.revision.fragment {
                 let fragment = count < rest.len() || part.next.is_some();
+                frames.push_converted_size(|sizer| sizer.measure(&rest[..count], true));
                 frames.push_response(
                     &WatchResponse {
                         fragment,
@@ -121,8 +125,10 @@ struct RevisionSender {
 impl RevisionSender {
     async fn next_frame(&mut self) -> Result<Option<Bytes>, Status> {
         if std::mem::take(&mut self.is_length_due) {
-            let mut frames = FrameQueue::default();
-            frames.push_response(&self.source.envelope, self.measure().await?)?;
+            let (bytes, converted) = self.measure().await?;
+            let mut frames = FrameQueue::new(self.source.sizer);
+            frames.push_converted_size(|_| converted);
+            frames.push_response(&self.source.envelope, bytes)?;
             return Ok(Some(frames.into_vec().into()));
         }
         let (Some(at), offset) = (self.position.clone(), self.offset) else {
@@ -145,14 +151,16 @@ impl RevisionSender {
         Ok(Some(frame))
     }
 
-    /// Returns the encoded size of all events.
-    async fn measure(&self) -> Result<usize, Status> {
-        let (mut total, mut next) = (0, self.position.clone());
+    /// Returns the encoded size of all events, and their size according to the [`EventSizer`].
+    async fn measure(&self) -> Result<(usize, usize), Status> {
+        let mut total = (0, 0);
+        let mut next = self.position.clone();
         while let Some(at) = next {
             let add_part = move |source: &PartSource| {
                 let part = source.read(&at)?;
                 let bytes: usize = part.events.iter().map(|event| event_len(event, true)).sum();
-                Ok((total + bytes, part.next))
+                let converted = source.sizer.map_or(0, |sizer| sizer.measure(&part.events, true));
+                Ok(((total.0 + bytes, total.1 + converted), part.next))
             };
             (total, next) = self.run_blocking(add_part).await?;
         }

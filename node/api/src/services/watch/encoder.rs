@@ -32,9 +32,25 @@ const VERSION: u32 = 4;
 const VALUE: u32 = 5;
 const LEASE: u32 = 6;
 
+/// A request extension of the JSON gateway, which must know the size of a message before it has converted it.
+///
+/// The function returns the converted size of an event, with or without its previous version. Each response with events
+/// is then preceded by their total size: [`EventSizer::FLAG`] in place of gRPC's compression flag, and a `u64`.
+#[derive(Copy, Clone)]
+pub(crate) struct EventSizer(pub(crate) fn(&WatchEvent, bool) -> usize);
+
+impl EventSizer {
+    pub(crate) const FLAG: u8 = 0x80;
+
+    pub(super) fn measure(self, events: &[Arc<WatchEvent>], with_previous: bool) -> usize {
+        events.iter().map(|event| self.0(event, with_previous)).sum()
+    }
+}
+
 /// Encoded bytes that wait for the connection.
 #[derive(Default)]
 pub(super) struct FrameQueue {
+    pub(super) sizer: Option<EventSizer>,
     complete: VecDeque<Bytes>,
     open: Vec<u8>,
 }
@@ -52,6 +68,13 @@ impl AsRef<[u8]> for SharedValue {
 }
 
 impl FrameQueue {
+    pub(super) fn new(sizer: Option<EventSizer>) -> FrameQueue {
+        FrameQueue {
+            sizer,
+            ..FrameQueue::default()
+        }
+    }
+
     /// Returns whether a frame should be sent before more is encoded.
     pub(super) fn is_full(&self) -> bool {
         !self.complete.is_empty() || self.open.len() >= FRAME_BYTES
@@ -75,6 +98,14 @@ impl FrameQueue {
     pub(super) fn into_vec(self) -> Vec<u8> {
         let frames = self.complete.iter().map(|frame| &frame[..]);
         frames.chain([&self.open[..]]).collect::<Vec<_>>().concat()
+    }
+
+    /// Announces the converted size of the next response's events, if the stream has an [`EventSizer`].
+    pub(super) fn push_converted_size(&mut self, measure: impl FnOnce(EventSizer) -> usize) {
+        if let Some(sizer) = self.sizer {
+            self.open.push(EventSizer::FLAG);
+            self.open.extend_from_slice(&(measure(sizer) as u64).to_be_bytes());
+        }
     }
 
     /// Begins a message with all fields but its events, of which exactly `event_bytes` must follow.
@@ -222,6 +253,7 @@ impl BatchEncoder {
             self.end += 1;
         }
         self.envelope.fragment &= self.end < self.events.list.len();
+        frames.push_converted_size(|sizer| sizer.measure(&self.events.list[self.next..self.end], self.with_previous));
         frames.push_response(&self.envelope, bytes)
     }
 }

@@ -31,6 +31,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 pub(crate) use body::use_encoded_body;
 pub use dispatcher::{WatchDispatcher, WatchHandle, WatchIntervals};
+pub(crate) use encoder::EventSizer;
 use proto::etcdserverpb::WatchRequest;
 use proto::etcdserverpb::watch_server::Watch;
 use status::{NodeStatus, OutOfService};
@@ -53,6 +54,7 @@ impl Watch for Api {
         let needs_leader = needs_leader(request.metadata());
         let viewer = WatchAuth::from_request(&request);
         let client = self.client_id(request.metadata().as_ref());
+        let sizer = request.extensions().get::<EventSizer>().copied();
         let (_, requests) = self.admit(request)?;
         self.check_state_readable()?;
         let Some(watches) = self.watches.clone() else {
@@ -66,6 +68,7 @@ impl Watch for Api {
             requests,
             viewer,
             client,
+            sizer,
         )))
     }
 }

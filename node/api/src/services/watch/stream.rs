@@ -17,7 +17,7 @@ use tokio::time::{Sleep, sleep};
 use tonic::{Status, Streaming};
 
 use super::dispatcher::{StreamRegistration, WatchCommand, WatchHandle};
-use super::encoder::{BatchEncoder, FrameQueue};
+use super::encoder::{BatchEncoder, EventSizer, FrameQueue};
 use super::sampling::WatchSampling;
 use super::{closed_status, deferred, responses};
 use crate::Api;
@@ -64,6 +64,7 @@ impl WatchResponseStream {
         requests: Streaming<WatchRequest>,
         auth: WatchAuth,
         client: ClientId,
+        sizer: Option<EventSizer>,
     ) -> WatchResponseStream {
         WatchResponseStream {
             _open: api.inner.metrics.streams().watch(),
@@ -73,7 +74,7 @@ impl WatchResponseStream {
             registration,
             requests: Some(requests),
             auth,
-            frames: FrameQueue::default(),
+            frames: FrameQueue::new(sizer),
             unsent: None,
             recheck: None,
             denied: VecDeque::new(),
@@ -232,7 +233,8 @@ impl WatchResponseStream {
                     watch_id,
                     ..WatchResponse::default()
                 };
-                let frames = deferred::frames(*revision, envelope, self.api.inner.limits.max_request_bytes);
+                let max_bytes = self.api.inner.limits.max_request_bytes;
+                let frames = deferred::frames(*revision, envelope, max_bytes, self.frames.sizer);
                 self.unsent = Some(UnsentEvents::Deferred(watch_id, frames));
             }
         }
