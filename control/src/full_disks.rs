@@ -40,6 +40,14 @@ impl FullDisks {
             || (self.leader.is_none() && self.are_needed_for(Phase::One))
     }
 
+    /// Returns whether the members with free space can commit by themselves, if necessary after an election. Only then
+    /// does a full member send its clients to them.
+    #[must_use]
+    pub fn others_suffice(&self) -> bool {
+        let has_leader = self.leader.is_some_and(|leader| self.voting.contains(&leader));
+        self.suffice(&self.voting, Phase::Two) && (has_leader || self.suffice(&self.voting, Phase::One))
+    }
+
     /// Returns whether the leader's disk is full, and the members with free space cannot replace it by themselves.
     fn has_full_leader(&self) -> bool {
         self.leader.is_some_and(|leader| self.full.contains(&leader)) && !self.suffice(&self.voting, Phase::One)
@@ -75,20 +83,36 @@ mod tests {
     use super::*;
     use crate::permits::testing::cluster;
 
-    /// Returns whether reserves are used, and whether puts are rejected. Nodes 4 and 5 may not lead.
-    fn decide(system: &str, leader: Option<u64>, voting: &[u64], full: &[u64]) -> (bool, bool) {
+    /// Nodes 4 and 5 may not lead.
+    fn build_disks(system: &str, leader: Option<u64>, voting: &[u64], full: &[u64]) -> FullDisks {
         let mut proposal = cluster(system, "aabbc").default.configurations[0].proposal().clone();
         proposal.members[3..]
             .iter_mut()
             .for_each(|member| member.role = Role::Acceptor);
         let [voting, full] = [voting, full].map(|nodes| nodes.iter().copied().map(NodeId).collect());
-        let disks = FullDisks {
+        FullDisks {
             configurations: vec![Configuration::new(proposal).unwrap()],
             leader: leader.map(NodeId),
             voting,
             full,
-        };
+        }
+    }
+
+    /// Returns whether reserves are used, and whether puts are rejected.
+    fn decide(system: &str, leader: Option<u64>, voting: &[u64], full: &[u64]) -> (bool, bool) {
+        let disks = build_disks(system, leader, voting, full);
         (disks.needs_reserve(), disks.commits_on_reserve())
+    }
+
+    #[test]
+    fn the_others_suffice_if_they_commit_and_have_or_can_elect_a_leader() {
+        let suffice = |leader, voting: &[u64]| build_disks("counts 4/2", leader, voting, &[1]).others_suffice();
+        assert!(suffice(None, &[2, 3, 4, 5]));
+        assert!(suffice(Some(1), &[2, 3, 4, 5]));
+        assert!(suffice(Some(2), &[2, 3]));
+        assert!(!suffice(None, &[2, 3]));
+        assert!(!suffice(Some(1), &[2, 3]));
+        assert!(!suffice(Some(2), &[2]));
     }
 
     #[test]

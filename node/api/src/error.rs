@@ -5,6 +5,7 @@
 //! been applied, while "no leader" and "too many requests" mean that it was not.
 
 use std::error::Error;
+use std::fmt::Display;
 use std::sync::Arc;
 
 use engine::requests::{RequestError, TransferError};
@@ -12,6 +13,7 @@ use paxos::{RejectionReason, TransferRejection, UnknownOutcome};
 use resources::limits::THREAD_LIMIT_ADVICE;
 use status::NodeStatus;
 use storage::machine::{KvError, Revision};
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 use crate::store::StateReadError;
@@ -20,9 +22,41 @@ use crate::store::StateReadError;
 /// which that client also retries writes.
 pub(crate) const RETRY_NEXT_ENDPOINT: &str = "there is no connection available";
 
+/// The trailer of a [`redirect`], which has its cause.
+pub(crate) const REASON_TRAILER: &str = "synod-reason";
+
+/// The text of [`state_unavailable`].
+pub(crate) const STATE_UNAVAILABLE: &str = "synod: this member has no state to read yet: it is replaying its journal, \
+                                            or fetching a snapshot from another member";
+
 /// The code for a write that was applied, but has no response. Some clients repeat a write after UNAVAILABLE, INTERNAL,
 /// UNKNOWN, ABORTED or RESOURCE_EXHAUSTED, and others take OUT_OF_RANGE for a compacted revision.
 pub(crate) const APPLIED_WITHOUT_RESPONSE: Code = Code::FailedPrecondition;
+
+/// Returns the error that sends a call to the client's next endpoint. The call must have had no effect.
+pub(crate) fn redirect(cause: impl Display) -> Status {
+    let cause = cause.to_string();
+    let trailer = cause.parse().unwrap_or_else(|_| MetadataValue::from_static("synod"));
+
+    let mut status = Status::unavailable(cause);
+    status.metadata_mut().insert(REASON_TRAILER, trailer);
+    status
+}
+
+/// Prepares the error of a gRPC call that etcd's Go client retries only after [`RETRY_NEXT_ENDPOINT`]. A [`redirect`]
+/// gets that text, and any other error is unchanged.
+pub(crate) fn into_write_status(error: Status) -> Status {
+    if !error.metadata().contains_key(REASON_TRAILER) {
+        return error;
+    }
+    Status::with_metadata(Code::Unavailable, RETRY_NEXT_ENDPOINT, error.metadata().clone())
+}
+
+/// Turns a [`redirect`] into an ordinary error, for a call that has already had an effect.
+pub(crate) fn without_redirect(mut error: Status) -> Status {
+    error.metadata_mut().remove(REASON_TRAILER);
+    error
+}
 
 /// X5: returns the error for a write that was applied, but whose response cannot be built or sent.
 pub(crate) fn applied_without_response(revision: Revision, cause: &str) -> Status {
@@ -164,9 +198,7 @@ pub(super) fn from_state_error(unread: StateReadError, status: &NodeStatus) -> S
 /// Returns the error for a node that has no key-value state to read, because it has lost its state or never had one,
 /// and has not fetched a replacement yet.
 pub(super) fn state_unavailable() -> Status {
-    Status::unavailable(
-        "synod: this member has no state to read yet: it is replaying its journal, or fetching a snapshot from another member",
-    )
+    Status::unavailable(STATE_UNAVAILABLE)
 }
 
 /// Returns the error for an API call that this node does not serve.

@@ -82,7 +82,7 @@ use status::NodeStatus;
 
 use services::auth::{AuthRevision, OutdatedUsers, PasswordHasher};
 
-use crate::probes::StartingKeyspaces;
+use crate::probes::NodeKeyspaces;
 
 /// The API of one keyspace, which implements the gRPC services. Cheap to clone.
 #[derive(Clone)]
@@ -104,8 +104,8 @@ pub struct Api {
     slow_requests: Option<Arc<SlowRequestLog>>,
     /// The number of slots that the node may lag behind and still be ready.
     ready_lag: u64,
-    /// The other keyspaces that must be open before the node is ready. Set only in the API of the `default` keyspace.
-    starting_keyspaces: Option<StartingKeyspaces>,
+    /// The other keyspaces, on which the node's readiness depends. Set only in the API of the `default` keyspace.
+    other_keyspaces: Option<Arc<dyn NodeKeyspaces>>,
     /// The origins that may make cross-origin requests.
     origins: Arc<AllowedOrigins>,
     /// How clients address this keyspace; `None` for `default`.
@@ -235,7 +235,7 @@ impl Api {
             share: KeyspaceThrottle::new(&Registry::new()),
             slow_requests: None,
             ready_lag: u64::MAX,
-            starting_keyspaces: None,
+            other_keyspaces: None,
             origins: Arc::new(AllowedOrigins::none()),
             keyspace_urls: None,
             client_ca_gate: None,
@@ -321,13 +321,11 @@ impl Api {
         Api { ready_lag, ..self }
     }
 
-    /// Sets the other keyspaces for which `/readyz` waits.
+    /// Sets the other keyspaces that `/readyz` covers.
     #[must_use]
-    pub fn with_starting_keyspaces(self, starting_keyspaces: Option<StartingKeyspaces>) -> Api {
-        Api {
-            starting_keyspaces,
-            ..self
-        }
+    pub fn with_other_keyspaces(mut self, other_keyspaces: Option<Arc<dyn NodeKeyspaces>>) -> Api {
+        self.other_keyspaces = other_keyspaces;
+        self
     }
 
     /// Sets the origins that may make cross-origin requests.

@@ -341,7 +341,7 @@ impl ServiceBuilder {
         .with_slow_requests(handles.slow_requests.clone())
         .with_token_life(settings.timing.auth_token_ttl)
         .with_ready_lag(settings.limits.ready_lag)
-        .with_starting_keyspaces(others.as_ref().map(|others| others.directory.awaited().clone()))
+        .with_other_keyspaces(others.as_ref().map(|others| Arc::new(others.directory.clone()) as _))
         .with_origins(settings.cors.clone());
         let transport = self.transport.clone();
         let quorums = Arc::new(QuorumAnalyzer::new(Box::new(move |node| transport.round_trip(node))));

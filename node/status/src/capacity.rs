@@ -108,7 +108,7 @@ pub fn needs_reserve(status: &NodeStatus) -> bool {
     disks.needs_reserve()
 }
 
-fn full_disks(status: &NodeStatus) -> FullDisks {
+pub(crate) fn full_disks(status: &NodeStatus) -> FullDisks {
     let configurations = status.active_configurations();
     let nodes = || {
         configurations

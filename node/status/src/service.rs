@@ -2,10 +2,12 @@
 //!
 //! `/health`, `/readyz` and gRPC health fail for every [`OutOfService`] reason. The admission of calls, the closing of
 //! streams and the GOAWAY to clients follow the same reasons. A missing quorum is none, because serializable reads
-//! still work.
+//! still work. A full or hanging disk is one only while another node can serve, so that it never takes the last node
+//! away from the clients.
 
 use std::time::Duration;
 
+use super::capacity::full_disks;
 use super::{MigrationStatus, NodeStatus};
 
 /// How long a disk must be stalled before the replica sends its clients away. Requests outlast a shorter stall.
@@ -88,7 +90,7 @@ impl NodeStatus {
             self.may_stop.map(OutOfService::Removed),
             self.revoked.then_some(OutOfService::Revoked),
             self.is_left_behind_by_disk().then_some(OutOfService::DiskHangs),
-            (!self.disk.enough && self.can_commit()).then_some(OutOfService::DiskFull),
+            self.is_left_behind_by_space().then_some(OutOfService::DiskFull),
             self.take_over.as_ref().map(OutOfService::Migrating),
             self.handed_back.then_some(OutOfService::RolledBack),
             (self.restoring && self.take_over.is_none()).then_some(OutOfService::Restoring),
@@ -107,10 +109,29 @@ impl NodeStatus {
         reasons.map(|reason| reason.to_string())
     }
 
+    /// Returns whether another member follows the log and accepts clients, as far as this node knows.
+    #[must_use]
+    pub fn has_serving_peer(&self) -> bool {
+        let mut peers = self.members.iter().filter(|member| member.node != self.node);
+        peers.any(|peer| !peer.draining && self.votes(peer.node))
+    }
+
+    /// Returns whether a configuration without this node is chosen. The node may stop receiving slots at any moment.
+    #[must_use]
+    pub fn is_leaving(&self) -> bool {
+        self.is_changing() && self.member(self.node).is_none() && !self.is_joining()
+    }
+
+    /// Returns whether this node's disk is full, and other nodes serve without it, or will after an election.
+    #[must_use]
+    pub fn is_left_behind_by_space(&self) -> bool {
+        !self.disk.enough && self.has_serving_peer() && (self.can_commit() || full_disks(self).others_suffice())
+    }
+
     /// If the log cannot commit without this disk, no other replica serves better, so waiting requests are kept.
     fn is_left_behind_by_disk(&self) -> bool {
         let has_lasted = |since: std::time::Instant| since.elapsed() > DISK_HANG_TIMEOUT;
-        self.disk_stalled_since.is_some_and(has_lasted) && self.can_commit()
+        self.disk_stalled_since.is_some_and(has_lasted) && self.can_commit() && self.has_serving_peer()
     }
 }
 
@@ -119,18 +140,27 @@ mod tests {
     use std::time::Instant;
 
     use super::*;
+    use crate::MemberStatus;
 
     #[test]
-    fn a_stalled_disk_ends_the_service_only_if_it_lasts_and_the_others_commit() {
-        for (seconds, short_of_votes, expected) in [
-            (0, false, None),
-            (6, true, None),
-            (6, false, Some(OutOfService::DiskHangs)),
+    fn a_stalled_disk_ends_the_service_only_if_it_lasts_and_the_others_serve() {
+        for (seconds, short_of_votes, draining, expected) in [
+            (0, false, false, None),
+            (6, true, false, None),
+            (6, false, true, None),
+            (6, false, false, Some(OutOfService::DiskHangs)),
         ] {
+            let peer = MemberStatus {
+                node: 2,
+                connected: true,
+                draining,
+                ..MemberStatus::default()
+            };
             let status = NodeStatus {
                 leader: Some(2),
                 healthy: true,
                 short_of_votes,
+                members: vec![peer],
                 disk_stalled_since: Instant::now().checked_sub(Duration::from_secs(seconds)),
                 ..NodeStatus::default()
             };

@@ -3,6 +3,7 @@
 
 use clap::ValueEnum;
 use quorum::NodeId;
+use status::OutOfService;
 use test_common::random::Random;
 
 use crate::cluster::Cluster;
@@ -112,7 +113,8 @@ impl DeliberateBug {
 
     /// Injects the fault after a request has been rejected for this reason.
     pub(crate) async fn after_rejection(self, request: &KvRequest, reason: &str, cluster: &Cluster) {
-        if self == DeliberateBug::FullDiskWrite && reason.ends_with(NO_SPACE) {
+        let is_full = reason.ends_with(NO_SPACE) || reason.ends_with(&OutOfService::DiskFull.to_string());
+        if self == DeliberateBug::FullDiskWrite && is_full {
             let mut nodes = cluster.nodes_in(&[NodeState::Up]).into_iter();
             if let Some(node) = nodes.find(|node| cluster.process(*node).disk_fault.is_none())
                 && let Some(mut connection) = Connection::open(node.0, cluster.port(node)).await

@@ -189,7 +189,7 @@ impl ServiceRouter {
     pub(crate) fn call_kv(&self, request: Request<Message>) -> KvReplyFuture {
         let Some(held) = self
             .api
-            .admission_delay("/etcdserverpb.KV/", needs_leader(request.metadata()))
+            .admission_delay(request.get_ref().path(), needs_leader(request.metadata()))
         else {
             return self.call_kv_now(request);
         };
@@ -197,7 +197,7 @@ impl ServiceRouter {
         Box::pin(async move {
             match held.await {
                 Ok(()) => this.call_kv_now(request).await,
-                Err(status) => KvReply::Error(status),
+                Err(status) => KvReply::from_error(status, request.get_ref().is_write()),
             }
         })
     }

@@ -13,6 +13,8 @@ use tonic::codegen::BoxFuture;
 
 use super::request_budget::larger_than_max;
 use super::{compression, range_fallback};
+use crate::error::{REASON_TRAILER, into_write_status};
+use crate::headers::find_header;
 use crate::reads::budget::ResponseBudget;
 
 /// Returns whether the request is a gRPC call.
@@ -28,6 +30,8 @@ pub(crate) struct ResponseFuture {
     pub(super) compression: Option<Arc<ResponseBudget>>,
     /// Whether the [`range_fallback`] applies to the call.
     pub(super) range_fallback: bool,
+    /// Whether a redirect needs the message of [`into_write_status`].
+    pub(super) is_write: bool,
 }
 
 impl ResponseFuture {
@@ -36,6 +40,7 @@ impl ResponseFuture {
             inner,
             compression: None,
             range_fallback: false,
+            is_write: false,
         }
     }
 
@@ -50,6 +55,9 @@ impl Future for ResponseFuture {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         Poll::Ready(ready!(self.inner.as_mut().poll(cx)).map(|mut answer| {
             rewrite_size_error(answer.headers_mut());
+            if self.is_write {
+                rewrite_redirect(answer.headers_mut());
+            }
             if self.range_fallback {
                 range_fallback::rewrite_unavailable(answer.headers_mut());
             }
@@ -59,6 +67,17 @@ impl Future for ResponseFuture {
                 answer
             }
         }))
+    }
+}
+
+/// Applies [`into_write_status`] to the headers of a response. They have a status only if the response has no message.
+fn rewrite_redirect(headers: &mut HeaderMap) {
+    if find_header(headers, REASON_TRAILER).is_none() {
+        return;
+    }
+    if let Some(error) = Status::from_header_map(headers) {
+        // This cannot fail, because the message is ASCII.
+        let _ = into_write_status(error).add_header(headers);
     }
 }
 

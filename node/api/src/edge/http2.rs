@@ -20,7 +20,7 @@ use super::grpc::{ResponseFuture, is_grpc};
 use super::request_budget::BudgetedBody;
 use super::routing::ConnectionRouter;
 use super::stream_window::{SharedWindow, WindowUpdates, WindowedBody};
-use super::{compression, range_fallback, reflection};
+use super::{compression, range_fallback, reflection, rejection};
 use crate::context::host::hosts;
 use crate::context::{CertificateName, ConnectionInfo};
 use crate::deadline;
@@ -139,6 +139,7 @@ impl Http2Service {
         ResponseFuture {
             compression: compression::is_gzip(request.headers()).then(|| calls.response_budget().clone()),
             range_fallback: range_fallback::applies_to(&request),
+            is_write: rejection::is_write(request.uri().path()),
             inner: calls
                 .call(request.map(|body| BudgetedBody::new(body, calls.request_budget().clone(), window, reservation))),
         }

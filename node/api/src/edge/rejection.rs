@@ -24,7 +24,7 @@ use super::fast_path::{CallHeaders, ConnectionError, FastPathConnection, FastPat
 use super::grpc::{ResponseFuture, is_grpc};
 use super::stream_window::{SharedWindow, WindowUpdates, WindowedBody};
 use super::{gateway, range_fallback};
-use crate::error::RETRY_NEXT_ENDPOINT;
+use crate::error::{into_write_status, redirect};
 
 /// How long to wait for the remaining body of a rejected request. Many clients do not read the response until they have
 /// sent everything.
@@ -40,6 +40,11 @@ const ALWAYS_RETRIED: [&str; 6] = [
     "/etcdserverpb.Cluster/MemberList",
     "/etcdserverpb.Auth/Authenticate",
 ];
+
+/// Returns whether etcd's Go client retries the call with this path only after a particular message.
+pub(super) fn is_write(path: &str) -> bool {
+    !ALWAYS_RETRIED.iter().any(|retried| path.starts_with(retried))
+}
 
 /// The reason why a request is not served. A rejected request has had no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,24 +108,20 @@ impl RequestRejection {
 
     /// Converts to the status of the gRPC call with this path.
     pub(crate) fn into_call_status(self, path: &str) -> Status {
-        if ALWAYS_RETRIED.iter().any(|repeated| path.starts_with(repeated)) {
-            self.status()
-        } else {
+        if is_write(path) {
             self.into_write_status()
+        } else {
+            self.status()
         }
     }
 
-    /// Converts to the status of a gRPC write. If another node can serve the write, the status message is replaced by
-    /// [`RETRY_NEXT_ENDPOINT`], and the original reason is sent in the trailer `synod-reason`.
+    /// Converts to the status of a gRPC write, which is a [`redirect`] if another node can serve the write.
     pub(crate) fn into_write_status(self) -> Status {
-        if !self.moves_client() {
-            return self.status();
+        if self.moves_client() {
+            into_write_status(redirect(self.reason))
+        } else {
+            self.status()
         }
-        let mut status = Status::unavailable(RETRY_NEXT_ENDPOINT);
-        if let Ok(reason) = self.reason.parse() {
-            status.metadata_mut().insert("synod-reason", reason);
-        }
-        status
     }
 
     /// Converts to the status of a KV call on the fast path.

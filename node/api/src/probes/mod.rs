@@ -2,12 +2,13 @@
 //!
 //! * `/livez`: the driver is running. Liveness never depends on peers, because a restart does not repair a network.
 //! * `/readyz`: this node is not [`OutOfService`], is nearly up to date, and has opened its keyspaces
-//!   ([`StartingKeyspaces`]). The client port adds etcd's checks, which need a quorum.
+//!   ([`NodeKeyspaces`]). The client port adds etcd's checks, which need a quorum.
 //!
 //! As in etcd, `?verbose` lists every check, `?exclude=NAME` skips one, and `/livez/NAME` or `/readyz/NAME` runs only one.
 
 mod starting_keyspaces;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Path, Query};
@@ -48,7 +49,7 @@ pub enum ProbeError {
         /// The largest lag at which the node is ready.
         limit: u64,
     },
-    /// The free disk space is below the reserve.
+    /// The free disk space is below the reserve, and other nodes serve without this one.
     #[error(
         "alarm NOSPACE: {} bytes are free on the disk, and storage.reserve_bytes is {}; this node rejects writes",
         .0.free_bytes,
@@ -158,14 +159,18 @@ pub fn live_checks(status: &NodeStatus) -> Vec<CheckResult> {
     vec![("driver", turning)]
 }
 
-/// Runs the readiness checks, excluding those that readiness shares with liveness.
-pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<CheckResult> {
-    let disk = status.disk;
-    let space = if disk.enough {
-        Ok(())
-    } else {
-        Err(ProbeError::DiskFull(disk))
-    };
+/// The keyspaces of a node other than `default`. The readiness of `default` is that of the whole node, so it covers
+/// them too.
+pub trait NodeKeyspaces: Send + Sync {
+    /// Returns the keyspaces that a starting node must open before it is ready.
+    fn starting(&self) -> &StartingKeyspaces;
+
+    /// Returns the status of each open keyspace.
+    fn statuses(&self) -> Vec<Arc<NodeStatus>>;
+}
+
+/// Runs the readiness checks, excluding those that readiness shares with liveness. `others` is given for `default`.
+pub fn ready_checks(status: &NodeStatus, ready_lag: u64, others: Option<&dyn NodeKeyspaces>) -> Vec<CheckResult> {
     let staying = if status.draining {
         Err(ProbeError::Draining)
     } else {
@@ -176,22 +181,38 @@ pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<CheckResult> {
         reason.map_or(Ok(()), |reason| Err(ProbeError::OutOfService(reason.to_string())))
     };
     let is_current = caught_up(status, ready_lag).and(joined(status));
-    vec![
+    let mut checks = vec![
         ("recovered", recovered(status)),
         ("caught_up", is_current.and(in_service("caught_up")).and(synced(status))),
-        ("space", space),
+        ("space", check_space(status, others)),
         ("disk", in_service("disk")),
         ("staying", staying),
         ("member", in_service("member")),
         ("open", in_service("open")),
-    ]
+    ];
+    checks.extend(others.map(|others| others.starting().check()));
+    checks
+}
+
+/// A full node stays ready while any of its keyspaces needs it, because clients must be able to delete data.
+fn check_space(status: &NodeStatus, others: Option<&dyn NodeKeyspaces>) -> Result<(), ProbeError> {
+    if !status.is_left_behind_by_space() {
+        return Ok(());
+    }
+
+    let statuses = others.map(NodeKeyspaces::statuses).unwrap_or_default();
+    let is_needed = |other: &Arc<NodeStatus>| !other.disk.enough && other.out_of_service().next().is_none();
+    if statuses.iter().any(is_needed) {
+        Ok(())
+    } else {
+        Err(ProbeError::DiskFull(status.disk))
+    }
 }
 
 /// Returns the name of the readiness check that fails for this reason.
 fn check_for(reason: OutOfService<'_>) -> &'static str {
     match reason {
         OutOfService::StateIncomplete | OutOfService::NeedsSnapshot | OutOfService::CannotCatchUp => "caught_up",
-        // That check also fails if a quorum needs this node.
         OutOfService::DiskFull => "space",
         OutOfService::DiskHangs => "disk",
         OutOfService::Removed(_) | OutOfService::Revoked => "member",
@@ -240,7 +261,7 @@ fn caught_up(status: &NodeStatus, ready_lag: u64) -> Result<(), ProbeError> {
 mod tests {
     use std::time::Instant;
 
-    use status::SnapshotTransferStatus;
+    use status::{MemberStatus, SnapshotTransferStatus};
 
     use super::*;
 
@@ -253,14 +274,14 @@ mod tests {
             applied: 5,
             ..NodeStatus::default()
         };
-        assert!(ready_checks(&status, 95).iter().all(|(_, result)| result.is_ok()));
-        let behind = ready_checks(&status, 94);
+        assert!(ready_checks(&status, 95, None).iter().all(|(_, result)| result.is_ok()));
+        let behind = ready_checks(&status, 94, None);
         assert_eq!(behind[1].1, Err(ProbeError::Lagging { lag: 95, limit: 94 }));
         let starting = NodeStatus {
             initial_sync: status::InitialSync::advance(&NodeStatus::default(), &status, Instant::now()),
             ..status.clone()
         };
-        assert_eq!(ready_checks(&starting, 95)[1].1, Err(ProbeError::InitialSync));
+        assert_eq!(ready_checks(&starting, 95, None)[1].1, Err(ProbeError::InitialSync));
         assert!(has_started(&status, 95) && !has_started(&starting, 95));
         let fetching = NodeStatus {
             catching_up: Some(SnapshotTransferStatus {
@@ -269,8 +290,11 @@ mod tests {
             }),
             ..status.clone()
         };
-        assert_eq!(ready_checks(&fetching, 95)[1].1, Err(ProbeError::FetchingSnapshot(37)));
-        assert!(ready_checks(&NodeStatus::default(), 10)[0].1.is_err());
+        assert_eq!(
+            ready_checks(&fetching, 95, None)[1].1,
+            Err(ProbeError::FetchingSnapshot(37))
+        );
+        assert!(ready_checks(&NodeStatus::default(), 10, None)[0].1.is_err());
         let full = NodeStatus {
             disk: status::DiskStatus {
                 enough: false,
@@ -278,17 +302,29 @@ mod tests {
             },
             ..status.clone()
         };
-        assert!(ready_checks(&full, 95)[2].1.is_err());
+        assert!(ready_checks(&full, 95, None)[2].1.is_ok(), "it is the last node");
+        let peer = MemberStatus {
+            node: 2,
+            connected: true,
+            ..MemberStatus::default()
+        };
+        let left_behind = NodeStatus {
+            leader: Some(2),
+            healthy: true,
+            members: vec![peer],
+            ..full
+        };
+        assert!(ready_checks(&left_behind, 95, None)[2].1.is_err());
         let leaving = NodeStatus {
             draining: true,
             ..status.clone()
         };
-        assert!(ready_checks(&leaving, 95)[4].1.is_err());
+        assert!(ready_checks(&leaving, 95, None)[4].1.is_err());
         let removed = NodeStatus {
             may_stop: Some(2),
             ..status
         };
-        assert!(ready_checks(&removed, 95)[5].1.is_err());
+        assert!(ready_checks(&removed, 95, None)[5].1.is_err());
     }
 
     #[test]

@@ -15,9 +15,10 @@
 //!
 //! While a backup is being restored into a keyspace, its clients are rejected (B5). The node first checks with the
 //! cluster that the restore has not finished in the meantime. During a live migration, clients are rejected
-//! immediately, with an error that makes them try their next endpoint, which is the etcd cluster. The same applies
-//! after a rollback to etcd, except for the calls that are needed to make a backup. A replica whose state has
-//! diverged (C13), or whose disk hangs, also sends its clients to their next endpoint.
+//! immediately, with a [`redirect`] to their next endpoint, which is the etcd cluster. The same applies after a
+//! rollback to etcd, except for the calls that are needed to make a backup. A replica that has diverged (C13), was
+//! removed, or whose disk hangs also redirects all calls. One that [cannot follow the log](super::redirect) redirects
+//! those that need the log.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -28,9 +29,10 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::recent_clients::RecentClients;
+use super::redirect::{LogAccess, RedirectReason, is_starting};
 use super::watch::STREAM_CHECK_INTERVAL;
 use crate::context::stopped;
-use crate::error::{RETRY_NEXT_ENDPOINT, from_kv_error, state_unavailable};
+use crate::error::{from_kv_error, redirect, state_unavailable};
 use crate::{Api, LeaderContact};
 
 const LOGIN_PATH: &str = "/etcdserverpb.Auth/Authenticate";
@@ -42,12 +44,25 @@ const MAINTENANCE_PREFIX: &str = "/etcdserverpb.Maintenance/";
 /// The only call that is served while a backup is being restored.
 const STATUS_PATH: &str = "/etcdserverpb.Maintenance/Status";
 
+const WATCH_PATH: &str = "/etcdserverpb.Watch/Watch";
+
+/// The path prefixes of the calls that a replica can serve without following the log. Only its handler knows whether a
+/// range is serializable, so a linearizable one is redirected there.
+const LOCAL_PREFIXES: [&str; 6] = [
+    "/etcdserverpb.KV/Range",
+    "/etcdserverpb.Lease/LeaseKeepAlive",
+    "/etcdserverpb.Lease/LeaseTimeToLive",
+    "/etcdserverpb.Cluster/MemberList",
+    MAINTENANCE_PREFIX,
+    LOGIN_PATH,
+];
+
 /// The timeout for checking whether a restore has finished.
 const RESTORE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The streams that are closed when there is no leader, if their client requires one.
 const LEADER_STREAM_PATHS: [&str; 3] = [
-    "/etcdserverpb.Watch/Watch",
+    WATCH_PATH,
     "/etcdserverpb.Lease/LeaseKeepAlive",
     "/v3electionpb.Election/Observe",
 ];
@@ -56,20 +71,40 @@ const LEADER_STREAM_PATHS: [&str; 3] = [
 #[derive(Clone)]
 pub(crate) struct DelayedMarker;
 
-/// Returns whether the call with this path is sent to the client's next endpoint.
+/// Returns whether the call with this path is redirected, whatever this replica knows of the others.
 fn redirects(reason: OutOfService<'_>, path: &str) -> bool {
     match reason {
-        OutOfService::Diverged | OutOfService::DiskHangs | OutOfService::Migrating(_) => path != STATUS_PATH,
+        OutOfService::Diverged
+        | OutOfService::Removed(_)
+        | OutOfService::Revoked
+        | OutOfService::DiskHangs
+        | OutOfService::Migrating(_) => path != STATUS_PATH,
         OutOfService::RolledBack => path != LOGIN_PATH && !path.starts_with(MAINTENANCE_PREFIX),
-        // `Api::admit` rejects these calls with the error of a removed etcd member.
-        OutOfService::Removed(_) | OutOfService::Revoked => false,
-        // These calls first check with the cluster, or wait for the state.
-        OutOfService::Restoring
+        // `Api::check_open` first checks with the cluster.
+        OutOfService::Restoring => false,
+        // `RedirectReason` covers the calls that need the log.
+        OutOfService::DiskFull
         | OutOfService::StateIncomplete
         | OutOfService::NeedsSnapshot
         | OutOfService::CannotCatchUp => false,
-        // Reads, and the calls that free space, may still work.
-        OutOfService::DiskFull => false,
+    }
+}
+
+fn needs_log(path: &str) -> bool {
+    !LOCAL_PREFIXES.iter().any(|prefix| path.starts_with(prefix))
+}
+
+/// Returns the error that sends a call to the client's next endpoint for this reason.
+pub(super) fn redirect_for(reason: OutOfService<'_>) -> Status {
+    redirect(format_args!("synod: {reason}"))
+}
+
+/// Redirects a call if this node was removed or revoked.
+pub(super) fn check_not_excluded(status: &NodeStatus) -> Result<(), Status> {
+    match status.may_stop {
+        Some(epoch) => Err(redirect_for(OutOfService::Removed(epoch))),
+        None if status.revoked => Err(redirect_for(OutOfService::Revoked)),
+        None => Ok(()),
     }
 }
 
@@ -88,18 +123,23 @@ impl Api {
         let status = self.status();
         let lacks_leader = (needs_leader || path == LOGIN_PATH) && !status.has_healthy_leader();
         let needs_open = path != STATUS_PATH;
-        let redirects = status.out_of_service().any(|reason| redirects(reason, path));
+        let redirected = self.find_redirect(&status, path);
+        // A watch needs no leader, and catches up together with the replica.
+        let awaits_start = is_starting(&status) && needs_log(path) && path != WATCH_PATH;
         let is_closed = needs_open && status.restoring;
         let needs_users = !path.starts_with(KV_PREFIX);
-        let lacks_users = needs_users && !self.inner.store.is_complete();
-        if !lacks_leader && !redirects && !is_closed && !lacks_users && self.is_restored() {
+        let awaits_state = (needs_users && !self.inner.store.is_complete()) || !self.is_restored();
+        if !lacks_leader && redirected.is_none() && !awaits_start && !is_closed && !awaits_state {
             return None;
         }
+
         let (api, is_long_lived) = (self.clone(), path == LOGIN_PATH || LEADER_STREAM_PATHS.contains(&path));
         Some(async move {
-            if redirects {
-                return Err(Status::unavailable(RETRY_NEXT_ENDPOINT));
+            if let Some(error) = redirected {
+                return Err(error);
             }
+
+            let limit = api.inner.default_timeout;
             let ready = async {
                 if lacks_leader {
                     let since = if is_long_lived {
@@ -118,10 +158,13 @@ impl Api {
                         return Err(Status::unavailable(reason));
                     }
                 }
+                if awaits_start {
+                    api.wait_or_redirect(LogAccess::Write, limit).await?;
+                }
                 api.wait_until_restored().await?;
                 // A starting node publishes this only with its first status.
                 if needs_open && api.status().is_quarantined() {
-                    return Err(Status::unavailable(RETRY_NEXT_ENDPOINT));
+                    return Err(redirect_for(OutOfService::Diverged));
                 }
                 if needs_users {
                     api.wait_until_complete().await?;
@@ -131,9 +174,20 @@ impl Api {
             tokio::select! {
                 biased;
                 ready = ready => ready,
-                () = stopped(api.inner.leases.stopping.clone()) => Err(Status::unavailable("synod: this member is stopping: use another member")),
+                Err(error) = api.wait_or_redirect(LogAccess::Read, limit), if awaits_state => Err(error),
+                () = stopped(api.inner.leases.stopping.clone()) => Err(redirect("synod: this member is stopping")),
             }
         })
+    }
+
+    /// Returns the error for a call that goes to another node without waiting.
+    fn find_redirect(&self, status: &NodeStatus, path: &str) -> Option<Status> {
+        if let Some(reason) = status.out_of_service().find(|reason| redirects(*reason, path)) {
+            return Some(redirect_for(reason));
+        }
+
+        let reason = RedirectReason::of(status, LogAccess::Write, self.ready_lag)?;
+        needs_log(path).then(|| redirect(reason))
     }
 
     /// Returns whether the state has caught up with the position that it had reached before this node restarted.
@@ -158,10 +212,17 @@ impl Api {
         // If the check times out because there is no quorum, the local status is used as it is.
         let _ = timeout(RESTORE_CHECK_TIMEOUT, learn).await;
         let status = requests.status();
-        match status.take_over {
-            Some(_) => Err(Status::unavailable(RETRY_NEXT_ENDPOINT)),
-            None if status.restoring => Err(from_kv_error(KvError::Restoring)),
-            None => Ok(()),
+        if let Some(migration) = &status.take_over {
+            return Err(redirect_for(OutOfService::Migrating(migration)));
+        }
+        if !status.restoring {
+            return Ok(());
+        }
+
+        // A replica that cannot follow the log may have missed the end of the restore.
+        match RedirectReason::of(&status, LogAccess::Write, self.ready_lag) {
+            Some(reason) => Err(redirect(reason)),
+            None => Err(from_kv_error(KvError::Restoring)),
         }
     }
 

@@ -18,7 +18,7 @@ use serde_json::json;
 use storage::machine::Range;
 
 use crate::Api;
-use crate::probes::{CheckNameParam, ProbeError, ProbeRequest, StartingKeyspaces, UrlQuery, live_checks, ready_checks};
+use crate::probes::{CheckNameParam, ProbeError, ProbeRequest, UrlQuery, live_checks, ready_checks};
 
 /// How long a probe waits for a read. Clients of these endpoints rarely wait longer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -79,8 +79,7 @@ async fn readyz(State(api): State<Api>, only: CheckNameParam, query: UrlQuery) -
     let asked = ProbeRequest::new(only, query);
     let status = api.status();
     let mut checks = live_checks(&status);
-    checks.extend(ready_checks(&status, api.ready_lag));
-    checks.extend(api.starting_keyspaces.as_ref().map(StartingKeyspaces::check));
+    checks.extend(ready_checks(&status, api.ready_lag, api.other_keyspaces.as_deref()));
     let corrupt = !api.alarms_of(AlarmType::Corrupt).is_empty();
     let undamaged = if corrupt { Err(ProbeError::Corrupt) } else { Ok(()) };
     checks.push((CORRUPTION_CHECK, undamaged));

@@ -16,9 +16,11 @@ use storage::machine::{Compact, OpResult, validate_range, validate_txn};
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
+use super::admission::check_not_excluded;
 use super::convert;
 use super::open_stream::needs_leader;
 use super::range_stream::RangeChunkStream;
+use super::redirect::LogAccess;
 use crate::error::{from_failure, from_kv_error, from_read_failure, state_unavailable};
 use crate::reads::scheduling::read_deadline;
 use crate::request_memory::RequestReservation;
@@ -204,10 +206,7 @@ impl Api {
     pub(crate) fn admit<T>(&self, request: Request<T>) -> Result<(Duration, T), Status> {
         let metadata: &MetadataMap = request.metadata();
         let timeout = deadline::request_timeout(metadata, self.inner.default_timeout);
-        if self.status().is_excluded() {
-            // A removed etcd member returns the same error, which makes clients use other nodes.
-            return Err(Status::unavailable("etcdserver: server stopped"));
-        }
+        check_not_excluded(&self.status())?;
         if needs_leader(metadata) && !self.status().has_healthy_leader() {
             return Err(Status::unavailable("etcdserver: no leader"));
         }
@@ -224,6 +223,7 @@ impl Api {
     /// explicitly, or 0.
     pub(crate) async fn wait_for_read(&self, serializable: bool, asked: i64, timeout: Duration) -> Result<(), Status> {
         if !serializable {
+            let timeout = self.wait_or_redirect(LogAccess::Read, timeout).await?;
             return self.read_barrier(timeout).await;
         }
         if asked > self.inner.store.revision().0 {

@@ -14,7 +14,7 @@ use tonic::Status;
 
 use super::lock_queue::{LockEntry, created_at};
 use crate::Api;
-use crate::error::is_kv_error;
+use crate::error::{is_kv_error, without_redirect};
 
 /// How the wait for a queue entry has ended.
 enum WaitOutcome {
@@ -38,7 +38,8 @@ impl Api {
             let entry = self
                 .enqueue(name, lease, value.cloned().unwrap_or_default(), timeout)
                 .await?;
-            match self.wait_until_first(&entry, value, timeout).await? {
+            let outcome = self.wait_until_first(&entry, value, timeout).await;
+            match outcome.map_err(without_redirect)? {
                 WaitOutcome::First(revision) => return Ok(Some((entry, revision))),
                 WaitOutcome::Deleted => return Ok(None),
                 WaitOutcome::NotTakenOver => {}

@@ -9,7 +9,7 @@
 //! | [`backup`], [`mod@backup_page`], [`snapshot_sender`] | backups in etcd's format and in Synod's; their transfer |
 //! | [`health`], [`health_page`] | health checks over gRPC and HTTP |
 //! | [`convert`], [`quota`], [`proposal`] | the steps of a write: conversion, quota check and proposal |
-//! | [`admission`], [`open_stream`] | delays new calls; closes open streams |
+//! | [`admission`], [`redirect`], [`open_stream`] | delays new calls; sends them to another node; closes open streams |
 //! | [`sampling`] | counts calls by client and by prefix, for `synod top` |
 //! | [`recent_clients`], [`rollback`] | the clients of a keyspace during a migration; checks after its rollback |
 
@@ -34,6 +34,7 @@ pub(crate) mod proposal;
 pub(crate) mod quota;
 pub(crate) mod range_stream;
 pub(crate) mod recent_clients;
+pub(crate) mod redirect;
 pub(crate) mod rollback;
 pub(crate) mod sampling;
 pub(crate) mod snapshot_sender;

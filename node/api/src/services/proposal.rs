@@ -14,8 +14,9 @@ use storage::machine::{
 };
 use tonic::Status;
 
+use super::redirect::from_proposal_failure;
 use crate::Api;
-use crate::error::{from_failure, from_kv_error, from_read_failure};
+use crate::error::{from_kv_error, from_read_failure};
 use crate::request_memory::RequestReservation;
 
 /// A client command that can be proposed to the log and has a typed reply.
@@ -92,7 +93,7 @@ impl Api {
             .propose_deferring_reads(payload, turn.remaining)
             .await;
         guard.finish(&answer);
-        let (applied, reads) = answer.map_err(|failure| from_failure(failure, &self.status()))?;
+        let (applied, reads) = answer.map_err(|failure| from_proposal_failure(failure, &self.status()))?;
         let (revision, reply) = self.read_reply::<P>(Ok(applied))?;
         Ok((revision, reply, reads))
     }
@@ -128,7 +129,8 @@ impl Api {
         &self,
         answer: Result<CommandResult, RequestError>,
     ) -> Result<(Revision, P::Reply), Status> {
-        let CommandResult { revision, result } = answer.map_err(|failure| from_failure(failure, &self.status()))?;
+        let CommandResult { revision, result } =
+            answer.map_err(|failure| from_proposal_failure(failure, &self.status()))?;
         if matches!(result, Err(KvError::Corrupt)) {
             self.check_not_rolled_back()?;
         }

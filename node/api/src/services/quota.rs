@@ -16,8 +16,9 @@ use storage::machine::auth::AuthChange;
 use storage::machine::{Alarm, AlarmChange, Command, KvError};
 use tonic::Status;
 
+use super::redirect::RedirectReason;
 use crate::Api;
-use crate::error::from_kv_error;
+use crate::error::{from_kv_error, redirect};
 
 /// Returns whether a command adds users, roles or permissions, with which a tenant could grow beyond its size limit.
 fn adds_accounts(command: &Command) -> bool {
@@ -37,6 +38,10 @@ impl Api {
     /// raises the alarm.
     pub(crate) async fn check_space_for(&self, command: &Command, timeout: Duration) -> Result<(), Status> {
         let status = self.status();
+        // The disk may have filled up since the call was admitted.
+        if status.is_left_behind_by_space() {
+            return Err(redirect(RedirectReason::DiskFull));
+        }
         if command.adds_data() && (!status.disk.enough || commits_on_reserve(&status)) {
             return Err(from_kv_error(KvError::NoSpace));
         }

@@ -7,11 +7,12 @@
 
 use std::time::Duration;
 
+use status::OutOfService;
 use storage::machine::Revision;
 use tonic::Status;
 
+use super::admission::redirect_for;
 use crate::Api;
-use crate::error::RETRY_NEXT_ENDPOINT;
 
 impl Api {
     /// Fails if the applied state shows that the migration was rolled back. The error makes the client try its next
@@ -20,7 +21,7 @@ impl Api {
         let store = &self.inner.store;
         let copied = self.keyspace_urls.as_ref().and_then(|_| store.copied());
         match copied {
-            Some(copied) if copied.is_rolled_back(&store.alarms()) => Err(Status::unavailable(RETRY_NEXT_ENDPOINT)),
+            Some(copied) if copied.is_rolled_back(&store.alarms()) => Err(redirect_for(OutOfService::RolledBack)),
             _ => Ok(()),
         }
     }

@@ -10,10 +10,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use api::KeyspaceServices;
-use api::probes::StartingKeyspaces;
+use api::probes::{NodeKeyspaces, StartingKeyspaces};
 use axum::Router;
 use base::failure::FatalError;
 use engine::requests::RequestHandle;
+use status::NodeStatus;
 use tracing::error;
 
 pub use admin_state::AdminState;
@@ -157,5 +158,16 @@ impl KeyspaceDirectory {
     pub(crate) fn retain(&self, stays: impl Fn(&str) -> bool) {
         let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
         entries.retain(|name, _| stays(name));
+    }
+}
+
+impl NodeKeyspaces for KeyspaceDirectory {
+    fn starting(&self) -> &StartingKeyspaces {
+        &self.awaited
+    }
+
+    fn statuses(&self) -> Vec<Arc<NodeStatus>> {
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        entries.values().flatten().map(|open| open.requests.status()).collect()
     }
 }

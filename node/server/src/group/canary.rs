@@ -47,8 +47,9 @@ pub(super) async fn run(
             (applied, since) = (status.applied, Instant::now());
         }
         let disturbs = status.reads.everywhere && (status.role != Role::Leader || since.elapsed() < MIN_IDLE_TIME);
-        let checks = ready_checks(&status, ready_lag);
-        if disturbs || checks.iter().any(|(_, result)| result.is_err()) {
+        let checks = ready_checks(&status, ready_lag, None);
+        // A full node may be ready, but its reserve is for deletions.
+        if disturbs || !status.disk.enough || checks.iter().any(|(_, result)| result.is_err()) {
             continue;
         }
         let asked = metrics.probe(requests.propose(command.clone(), timeout));

@@ -297,8 +297,8 @@ async fn livez(State(pages): State<Arc<AdminState>>, only: CheckNameParam, query
 async fn readyz(State(pages): State<Arc<AdminState>>, only: CheckNameParam, query: UrlQuery) -> Response {
     let status = pages.requests.status();
     let mut checks = live_checks(&status);
-    checks.extend(ready_checks(&status, pages.ready_lag));
-    checks.extend(pages.others.as_ref().map(|others| others.directory.awaited().check()));
+    let others = pages.others.as_ref().map(|others| &others.directory as _);
+    checks.extend(ready_checks(&status, pages.ready_lag, others));
     ProbeRequest::new(only, query).respond(checks)
 }
 

@@ -71,6 +71,7 @@ impl StandaloneNode {
             leader: Some(BALLOT.leader.0),
             ballot_round: BALLOT.round,
             healthy: true,
+            recovered: true,
             configurations: vec![ConfigurationStatus {
                 from_slot: 1,
                 configuration,

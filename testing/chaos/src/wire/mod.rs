@@ -236,7 +236,12 @@ fn outcome(status: &Status) -> KvOutcome {
         Code::Unavailable => NOT_DONE.contains(&text),
         _ => false,
     };
-    let text = format!("{:?}: {text}", status.code());
+    // A node that sends a write to the next endpoint names the cause in a trailer.
+    let cause = status
+        .metadata()
+        .get("synod-reason")
+        .and_then(|cause| cause.to_str().ok());
+    let text = format!("{:?}: {}", status.code(), cause.unwrap_or(text));
     if refused {
         KvOutcome::Refused(text)
     } else {

@@ -10,6 +10,7 @@ use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnReque
 use tonic::{Request, Response, Status};
 
 use super::headers::{CallHeaders, KvMethod};
+use crate::error::into_write_status;
 use crate::reads::budget::UnsentResponse;
 use crate::reads::encoded_body::eviction_status;
 use crate::reads::range_encoder::take_encoded;
@@ -35,6 +36,21 @@ pub(super) fn is_single_message(body: &[u8]) -> bool {
 }
 
 impl Message {
+    /// Returns the path of the call.
+    pub(crate) fn path(&self) -> &'static str {
+        match self {
+            Message::Range(_) => "/etcdserverpb.KV/Range",
+            Message::Put(_) => "/etcdserverpb.KV/Put",
+            Message::DeleteRange(_) => "/etcdserverpb.KV/DeleteRange",
+            Message::Txn(_) => "/etcdserverpb.KV/Txn",
+        }
+    }
+
+    /// Returns whether etcd's Go client treats the call as a write, which it does for every transaction.
+    pub(crate) fn is_write(&self) -> bool {
+        !matches!(self, Message::Range(_))
+    }
+
     /// Decodes a request body. Returns `None` unless it is one complete, uncompressed and valid message.
     pub(super) fn decode(method: KvMethod, body: &[u8]) -> Option<Message> {
         if !is_single_message(body) {
@@ -62,6 +78,13 @@ pub(crate) enum KvReply {
     Error(Status),
 }
 
+impl KvReply {
+    /// Returns the reply to a call that has failed.
+    pub(crate) fn from_error(error: Status, is_write: bool) -> KvReply {
+        KvReply::Error(if is_write { into_write_status(error) } else { error })
+    }
+}
+
 pub(crate) type KvReplyFuture = Pin<Box<dyn Future<Output = KvReply> + Send>>;
 
 /// A service that handles the KV calls of the fast path.
@@ -73,6 +96,7 @@ pub(crate) trait KvService {
 /// Passes a request to the KV handler and encodes the result.
 pub(crate) async fn handle(handler: Arc<impl Kv>, request: Request<Message>) -> KvReply {
     let (metadata, extensions, message) = request.into_parts();
+    let is_write = message.is_write();
     let answered = match message {
         Message::Range(message) => {
             let request = Request::from_parts(metadata, extensions, message);
@@ -91,7 +115,7 @@ pub(crate) async fn handle(handler: Arc<impl Kv>, request: Request<Message>) -> 
             handler.txn(request).await.and_then(encode_response)
         }
     };
-    answered.unwrap_or_else(KvReply::Error)
+    answered.unwrap_or_else(|error| KvReply::from_error(error, is_write))
 }
 
 /// Returns the rest of an evicted response.
