@@ -74,11 +74,17 @@ impl Election for Api {
         let leaders = try_unfold((self.clone(), name, last_sent), |(api, name, last_sent)| async move {
             loop {
                 let (leader, revision) = api.first_in_queue(&name).await?;
-                let Some(leader) = leader.filter(|leader| last_sent != Some((leader.key.clone(), leader.mod_revision)))
-                else {
+                let Some(leader) = leader else {
                     api.wait_for_queue_change(&name, revision).await?;
                     continue;
                 };
+
+                // Later candidates cannot replace the leader while its key exists, so they need not wake this stream.
+                if last_sent == Some((leader.key.clone(), leader.mod_revision)) {
+                    api.wait_for_change(&leader.key, &Bytes::new(), revision).await?;
+                    continue;
+                }
+
                 let last_sent = Some((leader.key.clone(), leader.mod_revision));
                 let response = LeaderResponse {
                     header: Some(api.header(revision)),
