@@ -80,7 +80,7 @@ use proto::etcdserverpb::ResponseHeader;
 use settings::{AllowedOrigins, DEFAULT_AUTH_TOKEN_TTL, EtcdVersion};
 use status::NodeStatus;
 
-use services::auth::{AuthRevision, OutdatedUsers, PasswordHasher};
+use services::auth::{AuthChangeQueue, AuthRevision, OutdatedUsers, PasswordHasher, TokenRenewals};
 
 use crate::probes::NodeKeyspaces;
 
@@ -96,7 +96,7 @@ pub struct Api {
     request_budget: Arc<RequestBudget>,
     /// `None` if watches are not served.
     watches: Option<watch::WatchHandle>,
-    /// How long an authentication token is valid.
+    /// How long an authentication token is valid after its last use.
     token_life: Duration,
     /// Throttles the KV calls of this keyspace.
     share: KeyspaceThrottle,
@@ -150,6 +150,8 @@ struct ApiState {
     /// Each range stream in progress holds a receiver.
     range_streams: tokio::sync::watch::Sender<()>,
     passwords: PasswordHasher,
+    token_renewals: TokenRenewals,
+    auth_changes: AuthChangeQueue,
     recent_clients: RecentClients,
     /// Permits that limit the number of concurrent snapshot streams. Each stream uses a thread and prevents old files
     /// from being deleted.
@@ -221,6 +223,8 @@ impl Api {
                 removed: tokio::sync::watch::Sender::new(false),
                 range_streams: tokio::sync::watch::Sender::new(()),
                 passwords: PasswordHasher::default(),
+                token_renewals: TokenRenewals::default(),
+                auth_changes: AuthChangeQueue::default(),
                 recent_clients: RecentClients::default(),
                 snapshots: Arc::new(Semaphore::new(MAX_CONCURRENT_SNAPSHOTS)),
                 backups: Arc::new(Semaphore::new(1)),
@@ -267,7 +271,7 @@ impl Api {
         Api { etcd_version, ..self }
     }
 
-    /// Sets how long authentication tokens are valid.
+    /// Sets how long authentication tokens are valid after their last use.
     #[must_use]
     pub fn with_token_life(self, token_life: Duration) -> Api {
         Api { token_life, ..self }

@@ -24,8 +24,12 @@ mod gzip;
 mod lagging;
 #[path = "semantics/leases.rs"]
 mod leases;
+#[path = "semantics/logins.rs"]
+mod logins;
 #[path = "semantics/long_reads.rs"]
 mod long_reads;
+#[path = "semantics/observers.rs"]
+mod observers;
 #[path = "semantics/quota.rs"]
 mod quota;
 #[path = "semantics/range_stream.rs"]
@@ -44,6 +48,8 @@ mod streams;
 mod transactions;
 #[path = "semantics/users.rs"]
 mod users;
+#[path = "semantics/watch_permissions.rs"]
+mod watch_permissions;
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -20,21 +20,21 @@ use super::standalone::StandaloneNode;
 use super::users::with_token;
 
 /// A client's keep-alive stream.
-struct KeepAliveClient {
+pub(super) struct KeepAliveClient {
     requests: mpsc::Sender<LeaseKeepAliveRequest>,
     responses: Streaming<LeaseKeepAliveResponse>,
 }
 
 impl KeepAliveClient {
     /// Grants a new lease and opens a stream for it, without authentication.
-    async fn grant_and_open(channel: Channel) -> KeepAliveClient {
+    pub(super) async fn grant_and_open(channel: Channel) -> KeepAliveClient {
         let grant = LeaseGrantRequest { ttl: 600, id: LEASE };
         let lease = LeaseClient::new(channel.clone()).lease_grant(grant).await;
         lease.expect("granted");
         KeepAliveClient::open(channel, "").await
     }
 
-    async fn open(channel: Channel, token: &str) -> KeepAliveClient {
+    pub(super) async fn open(channel: Channel, token: &str) -> KeepAliveClient {
         let (requests, asked) = mpsc::channel(1);
         let first = requests.try_send(LeaseKeepAliveRequest { id: LEASE });
         first.expect("the channel is empty");
@@ -46,7 +46,7 @@ impl KeepAliveClient {
         stream
     }
 
-    async fn keep_alive(&mut self) -> Result<i64, Status> {
+    pub(super) async fn keep_alive(&mut self) -> Result<i64, Status> {
         self.requests
             .send(LeaseKeepAliveRequest { id: LEASE })
             .await

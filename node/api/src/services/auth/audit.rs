@@ -94,9 +94,9 @@ impl AuthGuard {
         success: Outcome,
         call: impl FnOnce(Request<M>) -> F,
     ) -> RpcResult<R> {
-        let credentials = ClientCredentials::from_request(request.metadata(), request.extensions());
-        let identify = |event: &mut Event| {
-            let name = credentials.audit_name(&self.api.inner.store.auth())?;
+        let mut credentials = ClientCredentials::from_request(request.metadata(), request.extensions());
+        let mut identify = |event: &mut Event| {
+            let name = credentials.audit_name(&self.api)?;
             event.actor = Actor::new(name, event.actor.address);
             Some(())
         };

@@ -23,7 +23,8 @@ use storage::machine::{Command, GuardedCommand, KvError};
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Code, Request, Response, Status};
 
-use super::token;
+use super::conflicts::{CONFLICT_TIMEOUT, ConflictRetries};
+use super::token::{self, TokenId};
 use crate::context::CertificateName;
 use crate::error::{from_kv_error, from_read_failure, is_kv_error, state_unavailable};
 use crate::headers::find_header;
@@ -32,9 +33,6 @@ use crate::{Api, deadline};
 /// The revision of the users and roles at which a request was authorized.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub(crate) struct AuthRevision(u64);
-
-/// The maximum number of attempts for a request. A request is retried if users or roles change while it is executed.
-pub(super) const MAX_ATTEMPTS: usize = 16;
 
 /// The headers that may carry a token, in order of precedence.
 const TOKEN_HEADERS: [&str; 2] = ["token", "authorization"];
@@ -113,6 +111,8 @@ pub(super) struct ClientCredentials {
     certificate: Option<CertificateName>,
     /// The Unix time at which the request arrived. The token's expiry is checked against this time.
     received_at: u64,
+    /// The token, once it has passed that check.
+    accepted: Option<TokenId>,
 }
 
 impl ClientCredentials {
@@ -122,13 +122,15 @@ impl ClientCredentials {
             token: token.cloned(),
             certificate: extensions.get::<CertificateName>().cloned(),
             received_at: now(),
+            accepted: None,
         }
     }
 
     /// Returns the caller's name in the audit log, unless it has no valid credentials.
-    pub(super) fn audit_name(&self, auth: &AuthState) -> Option<String> {
+    pub(super) fn audit_name(&mut self, api: &Api) -> Option<String> {
+        let auth = api.inner.store.auth();
         if auth.enabled
-            && let Ok(user) = self.authenticate(auth)
+            && let Ok(user) = self.authenticate(api, &auth)
         {
             return Some(format!("user:{user}"));
         }
@@ -136,14 +138,29 @@ impl ClientCredentials {
     }
 
     /// Returns the user name from the token or, if there is no token, from the certificate.
-    pub(super) fn authenticate(&self, auth: &AuthState) -> Result<String, Status> {
+    pub(super) fn authenticate(&mut self, api: &Api, auth: &AuthState) -> Result<String, Status> {
+        let Some(token) = &self.token else {
+            let certified = self.certificate.as_ref().map(|name| name.0.clone());
+            return certified.ok_or_else(|| from_kv_error(KvError::EmptyUser));
+        };
+
         let invalid = || Status::unauthenticated("etcdserver: invalid auth token");
-        if let Some(token) = &self.token {
-            let sent = token.to_str().map_err(|_| invalid())?;
-            return token::verify(auth, token::strip_bearer(sent), self.received_at).ok_or_else(invalid);
+        let sent = token.to_str().map_err(|_| invalid())?;
+        let (user, id) = token::verify(auth, token::strip_bearer(sent)).ok_or_else(invalid)?;
+        if self.accepted.is_none() && !api.inner.token_renewals.is_live(&id, self.received_at) {
+            return Err(invalid());
         }
-        let certified = self.certificate.as_ref().map(|authenticate| authenticate.0.clone());
-        certified.ok_or_else(|| from_kv_error(KvError::EmptyUser))
+
+        self.accepted = Some(id);
+        Ok(user)
+    }
+
+    /// Restarts the idle timeout of the token that [`ClientCredentials::authenticate`] has accepted, if any.
+    pub(super) fn renew_token(&self, api: &Api) {
+        if let Some(id) = &self.accepted {
+            let now = now();
+            api.inner.token_renewals.renew(id, now, api.token_expiry(now));
+        }
     }
 }
 
@@ -156,11 +173,15 @@ impl RequestUser for Api {
 impl Api {
     /// Returns the user of a valid token. This is for reports, and authorizes nothing.
     pub(crate) fn user_of_token(&self, token: &HeaderValue) -> Option<String> {
-        token::verify(
-            &self.inner.store.auth(),
-            token::strip_bearer(token.to_str().ok()?),
-            now(),
-        )
+        let sent = token::strip_bearer(token.to_str().ok()?);
+        let (user, id) = token::verify(&self.inner.store.auth(), sent)?;
+        self.inner.token_renewals.is_live(&id, now()).then_some(user)
+    }
+
+    /// Returns the expiry of a token that is issued or used in the second `now`. The lifetime starts when that second
+    /// ends, so that it is never shorter than the setting.
+    pub(super) fn token_expiry(&self, now: u64) -> u64 {
+        (now + 1).saturating_add(self.token_life.as_secs())
     }
 
     /// Returns a clone of the API for handling a request that was authorized at the given auth revision.
@@ -251,12 +272,14 @@ impl Api {
         A: Future<Output = Result<(), Status>>,
         Q: Future<Output = Result<T, GuardedQueryError>>,
     {
-        for attempt in 0..MAX_ATTEMPTS {
+        let mut retries = ConflictRetries::default();
+        let mut is_stale = false;
+        loop {
             // The leader of an older build compares no versions, so this node catches up first if it may have users.
             // A node with a full disk cannot catch up, and must still renew leases while authentication is disabled.
             let is_guarded = auth_query::is_supported(&self.status());
             let may_have_users = self.inner.store.auth().enabled || self.status().needs_snapshot();
-            if attempt > 0 || (!is_guarded && may_have_users) {
+            if is_stale || (!is_guarded && may_have_users) {
                 if self.status().needs_snapshot() {
                     return Err(state_unavailable());
                 }
@@ -267,11 +290,11 @@ impl Api {
             authorize().await?;
             match query(is_guarded.then_some(version)).await {
                 Ok(response) => return Ok(response),
-                Err(GuardedQueryError::StaleUsers) => {}
+                Err(GuardedQueryError::StaleUsers) => is_stale = true,
                 Err(GuardedQueryError::Request(failure)) => return Err(from_read_failure(failure, &self.status())),
             }
+            retries.record_conflict(timeout)?;
         }
-        Err(from_kv_error(KvError::AuthMoved))
     }
 
     /// If the request has no authenticated user, confirms with a read barrier that authentication is still disabled.
@@ -291,15 +314,15 @@ impl Api {
         &self,
         call: impl Fn(Api) -> F,
     ) -> Result<T, Status> {
-        for _ in 0..MAX_ATTEMPTS {
+        let mut retries = ConflictRetries::default();
+        loop {
             let auth = self.inner.store.auth();
             let rights = auth.enabled.then_some(AuthRevision(auth.revision));
             match call(self.with_auth_revision(rights)).await {
-                Err(status) if is_kv_error(&status, KvError::AuthMoved) => {}
+                Err(status) if is_kv_error(&status, KvError::AuthMoved) => retries.record_conflict(CONFLICT_TIMEOUT)?,
                 done => return done,
             }
         }
-        Err(from_kv_error(KvError::AuthMoved))
     }
 }
 
@@ -325,7 +348,8 @@ impl AuthGuard {
     ) -> Result<Response<R>, Status> {
         let (metadata, extensions, message) = request.into_parts();
         let leases = leases(&message);
-        for _ in 0..MAX_ATTEMPTS {
+        let mut retries = ConflictRetries::default();
+        loop {
             let request = Request::from_parts(metadata.clone(), extensions.clone(), message.clone());
             let result = self.check_permissions(&metadata, &extensions, &leases, |asker| check(asker, &message));
             let rights = result.await?;
@@ -338,8 +362,8 @@ impl AuthGuard {
                         && (rights.is_some() || has_token(metadata.as_ref())) => {}
                 done => return done,
             }
+            retries.record_conflict(deadline::request_timeout(&metadata, CONFLICT_TIMEOUT))?;
         }
-        Err(from_kv_error(KvError::AuthMoved))
     }
 
     /// Authorizes a request, including write access to the keys of `leases`. Returns the auth revision, or `None` while
@@ -410,7 +434,11 @@ impl AuthGuard {
         if !auth.enabled {
             return Ok(None);
         }
-        let user = ClientCredentials::from_request(metadata, extensions).authenticate(&auth)?;
+
+        let mut credentials = ClientCredentials::from_request(metadata, extensions);
+        let user = credentials.authenticate(&self.api, &auth)?;
+        credentials.renew_token(&self.api);
+
         check(&Principal::new(&user, &auth))?;
         Ok(Some(AuthRevision(auth.revision)))
     }

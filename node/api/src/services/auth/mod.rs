@@ -6,10 +6,12 @@
 //! ```
 //!
 //! The `services` module lists the permissions that each call needs, and `guard` handles permissions that change during
-//! a request. `token` issues tokens that are valid on every node, and `password` hashes passwords on separate threads.
-//! `audit` records the administrative calls, which always pass the guard.
+//! a request. `token` issues tokens that are valid on every node, and `token_renewals` extends those that are in use.
+//! `password` hashes passwords on separate threads, and `conflicts` orders concurrent changes of users. `audit` records
+//! the administrative calls, which always pass the guard.
 
 mod audit;
+mod conflicts;
 mod guard;
 mod leases;
 mod login;
@@ -20,109 +22,37 @@ mod services;
 mod signing_secret;
 mod stream_auth;
 mod token;
+mod token_renewals;
+mod watch_auth;
 
 use std::time::Duration;
 
-use bytes::Bytes;
+use base::audit::Outcome;
 use storage::machine::KvError;
 use storage::machine::auth::{Access, AuthChange, AuthState as Users, KeyRange};
 use tonic::{Request, Response, Status};
 
 use audit::AuditedRequest;
+pub(crate) use conflicts::AuthChangeQueue;
+use conflicts::CONFLICT_TIMEOUT;
+use guard::Principal;
 pub(crate) use guard::{AuthGuard, AuthRevision, has_token, token_in};
-use guard::{ClientCredentials, Principal};
 pub(crate) use outdated_users::OutdatedUsers;
 pub(crate) use password::PasswordHasher;
 pub(crate) use stream_auth::StreamAuth;
+pub(crate) use token_renewals::TokenRenewals;
+pub(crate) use watch_auth::WatchAuth;
 
 use proto::authpb::{Permission, permission};
 use proto::etcdserverpb::auth_server::Auth;
 use proto::etcdserverpb::*;
 
-use crate::Api;
 use crate::error::from_kv_error;
+use crate::{Api, deadline};
 
 type RpcResult<R> = Result<Response<R>, Status>;
 
-/// The maximum number of watched ranges that are tracked per stream for reauthorization.
-const MAX_TRACKED_RANGES: usize = 1024;
-
-/// The authorization state of a watch stream: its credentials and the ranges that it was allowed to watch.
-pub(crate) struct WatchAuth {
-    credentials: ClientCredentials,
-    /// The user name; `None` while authentication is disabled.
-    name: Option<String>,
-    /// Whether authentication was enabled at the last check, and the auth revision at that time.
-    last_checked: Option<(bool, u64)>,
-    /// The watched ranges that were authorized individually.
-    ranges: Vec<(Bytes, Bytes)>,
-    /// Whether the stream also watches ranges that are not listed in `ranges`. A range is not listed if root requested
-    /// it, if authentication was disabled at the time, or if the list was full.
-    has_untracked_ranges: bool,
-}
-
-impl WatchAuth {
-    pub(crate) fn from_request<M>(request: &Request<M>) -> WatchAuth {
-        WatchAuth {
-            credentials: ClientCredentials::from_request(request.metadata(), request.extensions()),
-            name: None,
-            last_checked: None,
-            ranges: Vec::new(),
-            has_untracked_ranges: false,
-        }
-    }
-}
-
 impl Api {
-    /// Checks that the client may watch a range.
-    pub(crate) fn authorize_watch(&self, viewer: &mut WatchAuth, key: &Bytes, range_end: &Bytes) -> Result<(), Status> {
-        let auth = self.inner.store.auth();
-        if !auth.enabled {
-            viewer.has_untracked_ranges = true;
-            return Ok(());
-        }
-        let name = match viewer.name.take() {
-            Some(name) => name,
-            None => viewer.credentials.authenticate(&auth)?,
-        };
-        let (permitted, is_root) = (auth.permits(&name, Access::Read, key, range_end), auth.is_root(&name));
-        viewer.name = Some(name);
-        guard::require(permitted)?;
-        if is_root || viewer.ranges.len() == MAX_TRACKED_RANGES {
-            viewer.has_untracked_ranges = true;
-        } else if viewer
-            .ranges
-            .last()
-            .is_none_or(|last| (&last.0, &last.1) != (key, range_end))
-        {
-            viewer.ranges.push((key.clone(), range_end.clone()));
-        }
-        Ok(())
-    }
-
-    /// Checks that the client may still read all watched keys after a change of users or roles. If not, returns an
-    /// error that ends the stream. Clients then open a new stream, on which each watch is authorized again.
-    pub(crate) fn reauthorize_watches(&self, viewer: &mut WatchAuth) -> Result<(), Status> {
-        let auth = self.inner.store.auth();
-        let now = (auth.enabled, auth.revision);
-        let before = viewer.last_checked.replace(now);
-        if before.is_none_or(|before| before == now) || !auth.enabled {
-            return Ok(());
-        }
-        let sees = |name: &String| {
-            let permitted = |(key, end): &(Bytes, Bytes)| auth.permits(name, Access::Read, key, end);
-            let is_same_user = viewer.credentials.authenticate(&auth).is_ok_and(|still| still == *name);
-            is_same_user && (auth.is_root(name) || !viewer.has_untracked_ranges && viewer.ranges.iter().all(permitted))
-        };
-        if viewer.name.as_ref().map_or(!viewer.has_untracked_ranges, sees) {
-            Ok(())
-        } else {
-            Err(Status::unavailable(
-                "synod: permissions have changed: restart the watch",
-            ))
-        }
-    }
-
     /// Returns whether authentication is enabled.
     pub(crate) fn is_auth_enabled(&self) -> bool {
         self.inner.store.auth().enabled
@@ -152,35 +82,63 @@ impl Api {
         let (revision, ()) = self.propose_unmetered(change, timeout).await?;
         Ok(self.header(revision))
     }
+
+    /// Changes users or roles for an authorized request.
+    async fn change_users_for(&self, request: Request<()>, change: AuthChange) -> RpcResult<ResponseHeader> {
+        let (timeout, ()) = self.admit(request)?;
+
+        // After a migration has been rolled back, an alarm blocks writes to keys, but not auth changes. Auth changes
+        // therefore need their own check for a rollback.
+        if self.may_be_rolled_back() {
+            self.read_barrier(timeout).await?;
+            self.check_not_rolled_back()?;
+        }
+        let header = self.change_users(change, timeout).await?;
+
+        // If the change raced with a rollback, the backup that is returned to etcd may not contain the change. Report
+        // an error that leaves the outcome unknown.
+        let unknown = |_| Status::unavailable("etcdserver: server stopped");
+        self.check_not_rolled_back().map_err(unknown)?;
+        Ok(Response::new(header))
+    }
 }
 
 impl AuthGuard {
-    /// Handles a request that changes users or roles, which only root may do. The function `change` converts the
+    /// Handles a request that changes users or roles, which only root may do. The function `convert` converts the
     /// request to an `AuthChange`.
     async fn change<M: AuditedRequest, R, F: Future<Output = Result<AuthChange, Status>>>(
         &self,
         request: Request<M>,
-        change: impl Fn(Api, M) -> F,
+        convert: impl FnOnce(Api, M) -> F,
         response: fn(Option<ResponseHeader>) -> R,
     ) -> RpcResult<R> {
+        let call = |request| self.authorize_change(request, convert);
+        let header = self.audit(request, Outcome::Succeeded, call).await?;
+        Ok(header.map(|header| response(Some(header))))
+    }
+
+    async fn authorize_change<M, F: Future<Output = Result<AuthChange, Status>>>(
+        &self,
+        request: Request<M>,
+        convert: impl FnOnce(Api, M) -> F,
+    ) -> RpcResult<ResponseHeader> {
+        // The conversion may hash a password, so it follows a permission check, and no retry repeats it.
+        let (metadata, extensions, message) = request.into_parts();
+        let checked = self.check_permissions(&metadata, &extensions, &[], |asker| asker.check_root());
+        let revision = checked.await?;
+        let change = convert(self.api.clone(), message).await?;
+
+        // Changes do not conflict while authentication is disabled.
+        let limit = deadline::request_timeout(&metadata, CONFLICT_TIMEOUT);
+        let _permit = match revision {
+            Some(_) => Some(self.api.inner.auth_changes.acquire(limit).await?),
+            None => None,
+        };
+
         let change = &change;
-        self.administer(request, |api, request| async move {
-            let (timeout, message) = api.admit(request)?;
-            let change = change(api.clone(), message).await?;
-            // After a migration has been rolled back, an alarm blocks writes to keys, but not auth changes. Auth
-            // changes therefore need their own check for a rollback.
-            if api.may_be_rolled_back() {
-                api.read_barrier(timeout).await?;
-                api.check_not_rolled_back()?;
-            }
-            let header = api.change_users(change, timeout).await?;
-            // If the change raced with a rollback, the backup that is returned to etcd may not contain the change.
-            // Report an error that leaves the outcome unknown.
-            let unknown = |_| Status::unavailable("etcdserver: server stopped");
-            api.check_not_rolled_back().map_err(unknown)?;
-            Ok(Response::new(response(Some(header))))
-        })
-        .await
+        let call = |api: Api, request| async move { api.change_users_for(request, change.clone()).await };
+        self.authorize(Request::from_parts(metadata, extensions, ()), root, call)
+            .await
     }
 
     /// Builds a response from the latest users and roles, if `check` authorizes the request.

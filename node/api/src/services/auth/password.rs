@@ -18,6 +18,12 @@ const BCRYPT_COST: u32 = 10;
 /// bcrypt uses only this many bytes of a password.
 const MAX_PASSWORD_BYTES: usize = 72;
 
+/// The size of a name and a password above which a login is large.
+const LARGE_LOGIN_BYTES: usize = 1024;
+
+/// A large login is queued only behind fewer logins than this, which limits the memory of the queue.
+const MAX_LARGE_LOGINS: usize = 64;
+
 /// A hash that matches no password. Logins of unknown users are verified against this hash, so that they take as long
 /// as logins of existing users.
 const DUMMY_HASH: &str = "$2b$10$abcdefghijklmnopqrstuuW7Z3sS8Qy4m5q0YcJ0m0J0m0J0m0J0m";
@@ -74,7 +80,7 @@ impl PasswordHasher {
             // bcrypt would ignore the remaining bytes. etcd also reports this with the code UNKNOWN.
             return Err(Status::unknown("bcrypt: password length exceeds 72 bytes"));
         }
-        let place = self.enqueue(None, "")?;
+        let place = self.enqueue(None, "", &password)?;
         let hashed = place
             .run_with_permit(move || bcrypt::hash(password, BCRYPT_COST))
             .await?;
@@ -82,14 +88,16 @@ impl PasswordHasher {
     }
 
     /// Adds a login for the user `name` to the queue.
-    pub(super) fn enqueue(&self, address: Option<IpAddr>, name: &str) -> Result<QueuedLogin, Status> {
+    pub(super) fn enqueue(&self, address: Option<IpAddr>, name: &str, password: &str) -> Result<QueuedLogin, Status> {
         let client = LoginClient::new(address, self.hasher.hash_one(name));
         let (grant_permits, permit) = oneshot::channel();
-        let number = self
-            .lock()
-            .queue
-            .push(client, grant_permits)
-            .ok_or_else(queue_full_error)?;
+
+        let mut logins = self.lock();
+        if name.len() + password.len() > LARGE_LOGIN_BYTES && logins.queue.count() >= MAX_LARGE_LOGINS {
+            return Err(queue_full_error());
+        }
+        let number = logins.queue.push(client, grant_permits).ok_or_else(queue_full_error)?;
+
         Ok(QueuedLogin {
             passwords: self.clone(),
             number,
@@ -205,17 +213,17 @@ mod tests {
         let mut order = Vec::new();
         for name in 0..QUEUE_CAPACITY {
             let eve = passwords
-                .enqueue(None, &format!("eve{name}"))
+                .enqueue(None, &format!("eve{name}"), "")
                 .expect("the queue is not full");
             order.push(Box::pin(eve.run_with_permit(|| "eve")));
         }
-        let refused = passwords.enqueue(None, "eve").err().expect("one too many");
+        let refused = passwords.enqueue(None, "eve", "").err().expect("one too many");
         assert_eq!(refused.message(), "etcdserver: too many requests");
         for eve in &mut order {
             assert!(poll_fn(|cx| Poll::Ready(eve.as_mut().poll(cx).is_pending())).await);
         }
         let ann = passwords
-            .enqueue(LOCALHOST_ADDRESS, "ann")
+            .enqueue(LOCALHOST_ADDRESS, "ann", "")
             .expect("ann evicts one of eve's logins");
         let displaced = order.pop().expect("the last of them").await;
         assert_eq!(
@@ -231,14 +239,27 @@ mod tests {
         assert_eq!(passwords.lock().free, 1, "a cancelled login leaks no permit");
     }
 
+    #[test]
+    fn large_logins_can_fill_only_a_part_of_the_queue() {
+        let passwords = PasswordHasher::default();
+        let large = "x".repeat(LARGE_LOGIN_BYTES);
+
+        let queued: Vec<_> = (0..QUEUE_CAPACITY)
+            .map_while(|_| passwords.enqueue(None, "eve", &large).ok())
+            .collect();
+
+        assert_eq!(queued.len(), MAX_LARGE_LOGINS);
+        assert!(passwords.enqueue(None, "eve", "small").is_ok());
+    }
+
     #[tokio::test]
     async fn an_evicted_login_fails_immediately() {
         let passwords = PasswordHasher::default();
         let mut places: Vec<_> = (0..QUEUE_CAPACITY)
-            .map_while(|_| passwords.enqueue(None, "eve").ok())
+            .map_while(|_| passwords.enqueue(None, "eve", "").ok())
             .collect();
         let _ann = passwords
-            .enqueue(LOCALHOST_ADDRESS, "ann")
+            .enqueue(LOCALHOST_ADDRESS, "ann", "")
             .expect("there is a place for her");
         let mut last = places.pop().expect("they were many");
         let lost = last.run_unless_evicted(pending::<Result<(), Status>>()).await;
@@ -255,7 +276,7 @@ mod tests {
         let passwords = PasswordHasher::default();
         let hash = passwords.hash("geheim".to_owned()).await.expect("a hash");
         let matches = async |password: &str, hash: Option<&String>| {
-            let place = passwords.enqueue(None, "ann").expect("the queue is not full");
+            let place = passwords.enqueue(None, "ann", "").expect("the queue is not full");
             let result = place.verify(password.to_owned(), hash.cloned()).await;
             result.expect("a result")
         };
@@ -272,7 +293,7 @@ mod tests {
         let stored = bcrypt::hash("", 4).expect("a hash");
         for password in [String::new(), "\0".to_owned(), "\0".repeat(MAX_PASSWORD_BYTES) + "x"] {
             assert!(bcrypt::verify(&password, &stored).expect("a hash"), "{password:?}");
-            let place = passwords.enqueue(None, "ann").expect("the queue is not full");
+            let place = passwords.enqueue(None, "ann", "").expect("the queue is not full");
             assert!(!place.verify(password, Some(stored.clone())).await.expect("a result"));
         }
     }

@@ -10,8 +10,8 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::net::{IpAddr, Ipv6Addr};
 
-/// The capacity of the queue.
-pub(super) const QUEUE_CAPACITY: usize = 64;
+/// The capacity of the queue. Clients that reconnect together all log in at once, and some of them never retry a login.
+pub(super) const QUEUE_CAPACITY: usize = 1024;
 
 /// Identifies the client of a login, as far as possible before authentication.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
@@ -85,25 +85,26 @@ impl<T> LoginQueue<T> {
         Some(self.clock)
     }
 
+    /// Returns the number of waiting logins.
+    pub(super) fn count(&self) -> usize {
+        self.waiting.len()
+    }
+
     /// Selects the entry to evict for `newcomer`: the newest entry of the address or name with the most entries,
     /// provided that it has at least two more entries than `newcomer`.
     fn victim(&self, newcomer: LoginClient) -> Option<u64> {
-        let places = |waiting: &QueueEntry<T>| {
-            (
-                self.addresses.count(&waiting.client.address),
-                self.names.count(&waiting.client),
-            )
-        };
-        let (own, own_name) = (self.addresses.count(&newcomer.address), self.names.count(&newcomer));
-        let others = self.waiting.iter().filter(|waiting| places(waiting).0 > own + 1);
-        let most = others.max_by_key(|waiting| (places(waiting), waiting.number));
-        let neighbours = || {
-            let here = self.waiting.iter();
-            let here =
-                here.filter(|waiting| waiting.client.address == newcomer.address && places(waiting).1 > own_name + 1);
-            here.max_by_key(|waiting| (places(waiting), waiting.number))
-        };
-        most.or_else(neighbours).map(|waiting| waiting.number)
+        let (mut address, entries) = self.addresses.find_busiest(|_| true)?;
+        if entries <= self.addresses.count(&newcomer.address) + 1 {
+            address = newcomer.address;
+        }
+
+        let (client, entries) = self.names.find_busiest(|client| client.address == address)?;
+        if address == newcomer.address && entries <= self.names.count(&newcomer) + 1 {
+            return None;
+        }
+
+        let newest = self.waiting.iter().rfind(|waiting| waiting.client == client)?;
+        Some(newest.number)
     }
 
     /// Marks a login as ready to be served.
@@ -151,7 +152,14 @@ impl<K> Default for UsageTable<K> {
     }
 }
 
-impl<K: Eq + Hash> UsageTable<K> {
+impl<K: Copy + Eq + Hash> UsageTable<K> {
+    /// Returns the selected key with the most entries, and their number. Among equals, it is the one to be served last.
+    fn find_busiest(&self, is_selected: impl Fn(&K) -> bool) -> Option<(K, usize)> {
+        let selected = self.0.iter().filter(|(key, _)| is_selected(key));
+        let (key, (entries, _)) = selected.max_by_key(|(_, share)| **share)?;
+        Some((*key, *entries))
+    }
+
     fn count(&self, key: &K) -> usize {
         self.0.get(key).map_or(0, |share| share.0)
     }
@@ -190,7 +198,7 @@ mod tests {
 
     /// Simulates a client that keeps logging in with `names` different user names.
     fn flood(queue: &mut LoginQueue<String>, address: &str, names: u64) {
-        for name in (0..names).cycle().take(4 * QUEUE_CAPACITY) {
+        for name in (0..names).cycle().take(2 * QUEUE_CAPACITY) {
             queue.push(client(address, name), address.to_owned());
         }
     }
@@ -241,7 +249,7 @@ mod tests {
     fn clients_with_equal_shares_are_not_evicted() {
         let mut queue = LoginQueue::default();
         for place in 0..QUEUE_CAPACITY {
-            let address = format!("10.0.1.{place}");
+            let address = format!("10.1.{}.{}", place / 256, place % 256);
             assert!(queue.push(client(&address, 0), address.clone()).is_some());
         }
         assert_eq!(queue.push(client("10.0.0.2", 0), String::new()), None);

@@ -27,21 +27,23 @@ pub(crate) struct StreamAuth {
 }
 
 impl StreamAuth {
-    /// Checks that the stream is still authorized.
+    /// Checks that the stream is still authorized. This counts as a use of its token.
     pub(crate) fn check(&mut self) -> Result<(), Status> {
         self.api.check_users_usable()?;
+
         let auth = self.api.inner.store.auth();
         let now = (auth.enabled, auth.revision);
-        if self.last_checked == Some(now) {
-            return Ok(());
+        if self.last_checked != Some(now) {
+            self.non_root_user = None;
+            if auth.enabled {
+                let user = self.credentials.authenticate(&self.api, &auth)?;
+                (self.required)(&Principal::new(&user, &auth))?;
+                self.non_root_user = (!auth.is_root(&user)).then(|| user.into());
+            }
+            self.last_checked = Some(now);
         }
-        self.non_root_user = None;
-        if auth.enabled {
-            let user = self.credentials.authenticate(&auth)?;
-            (self.required)(&Principal::new(&user, &auth))?;
-            self.non_root_user = (!auth.is_root(&user)).then(|| user.into());
-        }
-        self.last_checked = Some(now);
+
+        self.credentials.renew_token(&self.api);
         Ok(())
     }
 

@@ -2,11 +2,19 @@
 //!
 //! The format is `EXPIRES.SINCE.NAME.TAG`, all in hexadecimal: the expiry as a Unix timestamp, the auth revision at
 //! which the password was set, the user name, and a MAC over these three. The MAC's secret is part of the replicated
-//! state. A token becomes invalid when it expires, the password changes, the user is deleted, or authentication is
-//! disabled.
+//! state. A token becomes invalid when the password changes, the user is deleted, or authentication is disabled. It
+//! also expires, unless its use [renews](super::token_renewals) it.
 
 use ring::hmac;
 use storage::machine::auth::AuthState;
+
+/// Identifies a token whose signature was verified.
+#[derive(Copy, Clone, PartialEq, Eq, Hash)]
+pub(super) struct TokenId {
+    /// The Unix time at which the token expires without a renewal.
+    pub(super) expires: u64,
+    pub(super) tag: [u8; 32],
+}
 
 /// Issues a token that is valid until `expires`. The caller must have verified the user's password.
 pub(super) fn issue(auth: &AuthState, user: &str, expires: u64) -> String {
@@ -25,17 +33,21 @@ pub(super) fn strip_bearer(sent: &str) -> &str {
     }
 }
 
-/// Returns the token's user if the token is valid at `now`.
-pub(super) fn verify(auth: &AuthState, token: &str, now: u64) -> Option<String> {
+/// Returns the user and the ID of a token that is authentic and not revoked. The caller must check its expiry.
+pub(super) fn verify(auth: &AuthState, token: &str) -> Option<(String, TokenId)> {
     let (claim, tag) = token.rsplit_once('.')?;
-    hmac::verify(&key(auth)?, claim.as_bytes(), &from_hex(tag)?).ok()?;
-    let [expires, since, name] = claim.split('.').collect::<Vec<_>>()[..] else {
-        return None;
-    };
+    let tag: [u8; 32] = from_hex(tag)?.try_into().ok()?;
+    hmac::verify(&key(auth)?, claim.as_bytes(), &tag).ok()?;
+
+    let (expires, rest) = claim.split_once('.')?;
+    let (since, name) = rest.split_once('.')?;
     let name = String::from_utf8(from_hex(name)?).ok()?;
-    let user = auth.users.get(&name)?;
-    let good = u64::from_str_radix(expires, 16).ok()? > now && u64::from_str_radix(since, 16).ok()? == user.since;
-    good.then_some(name)
+    if u64::from_str_radix(since, 16).ok()? != auth.users.get(&name)?.since {
+        return None;
+    }
+
+    let expires = u64::from_str_radix(expires, 16).ok()?;
+    Some((name, TokenId { expires, tag }))
 }
 
 fn key(auth: &AuthState) -> Option<hmac::Key> {
@@ -82,21 +94,21 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_valid_until_it_expires_or_the_password_or_secret_changes() {
+    fn a_token_is_authentic_until_the_password_or_secret_changes() {
+        let verify = |auth: &AuthState, token: &str| verify(auth, token).map(|(user, id)| (user, id.expires));
         let here = auth(b"secret", 7);
         let token = issue(&here, "ann.é", 2000);
-        assert_eq!(verify(&here, &token, 1000), Some("ann.é".to_owned()));
-        assert_eq!(verify(&here, &token, 2000), None, "expired");
-        assert_eq!(verify(&auth(b"secret", 8), &token, 1000), None, "another password");
-        assert_eq!(verify(&auth(b"another", 7), &token, 1000), None, "another secret");
+        assert_eq!(verify(&here, &token), Some(("ann.é".to_owned(), 2000)));
+        assert_eq!(verify(&auth(b"secret", 8), &token), None, "another password");
+        assert_eq!(verify(&auth(b"another", 7), &token), None, "another secret");
         for at in 0..token.len() {
             let mut forged = token.clone().into_bytes();
             forged[at] = if forged[at] == b'1' { b'2' } else { b'1' };
             let forged = String::from_utf8(forged).expect("ASCII");
-            assert_eq!(verify(&here, &forged, 1000), None, "{forged}");
+            assert_eq!(verify(&here, &forged), None, "{forged}");
         }
         for rubbish in ["", ".", "...", "1.2.3", "é.é.é.é", "simple.5"] {
-            assert_eq!(verify(&here, rubbish, 0), None, "{rubbish}");
+            assert_eq!(verify(&here, rubbish), None, "{rubbish}");
         }
     }
 }

@@ -113,7 +113,7 @@ impl WatchResponseStream {
             Some(RequestUnion::CreateRequest(create)) => {
                 let wanted = responses::request(create.clone());
                 self.api.reauthorize_watches(&mut self.auth)?;
-                if let Err(reason) = self.api.authorize_watch(&mut self.auth, &wanted.key, &wanted.range_end) {
+                if let Err(reason) = self.api.authorize_watch(&mut self.auth, &wanted) {
                     if !certain && self.api.status().healthy {
                         // The user, password or permission may just have been changed through another node. Catch up
                         // and check again.
@@ -142,6 +142,7 @@ impl WatchResponseStream {
                 if wanted.progress && self.progress_timer.is_none() {
                     self.progress_timer = Some(Box::pin(sleep(self.interval())));
                 }
+                self.auth.on_request(&wanted);
                 self.sampling.on_request(&wanted.key);
                 WatchCommand::Watch(self.registration.stream_id, wanted)
             }
@@ -210,7 +211,12 @@ impl WatchResponseStream {
     /// Begins to send the next item of the mailbox.
     fn poll_mailbox(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         let (item, has_space) = ready!(self.registration.mailbox.poll_item(context)).map_err(closed_status)?;
+
+        if let MailboxItem::Message(message) = &item {
+            self.auth.on_response(&message.told);
+        }
         self.api.reauthorize_watches(&mut self.auth)?;
+
         if has_space {
             self.watches
                 .send(WatchCommand::MailboxDrained(self.registration.stream_id));
