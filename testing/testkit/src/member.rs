@@ -36,6 +36,8 @@ pub struct Member {
     pub binary: PathBuf,
     /// Arguments of the shell's `ulimit` for the process.
     pub ulimit: Option<String>,
+    /// A file that the process sees as `/proc/meminfo`. This needs user namespaces, and replaces `ulimit`.
+    pub meminfo: Option<PathBuf>,
     /// The process, from its start until it is stopped or killed.
     pub child: Option<Process>,
     settings: PathBuf,
@@ -66,6 +68,7 @@ impl Member {
             fast_polling: true,
             binary: binary.to_owned(),
             ulimit: None,
+            meminfo: None,
             child: None,
             settings,
         }
@@ -169,8 +172,13 @@ impl Member {
     pub fn try_start(&mut self, bootstrap: bool) -> io::Result<()> {
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log())?;
         let program = self.ulimit.as_ref().map_or(&*self.binary, |_| Path::new("sh"));
+        let program = self.meminfo.as_ref().map_or(program, |_| Path::new("unshare"));
         self.child = Some(Process::spawn(program, |command| {
-            if let Some(limit) = &self.ulimit {
+            if let Some(meminfo) = &self.meminfo {
+                let script = "mount --bind \"$0\" /proc/meminfo && exec \"$@\"";
+                command.args(["--map-root-user", "--mount", "sh", "-c", script]);
+                command.arg(meminfo).arg(&self.binary);
+            } else if let Some(limit) = &self.ulimit {
                 // No script file: a concurrent fork could inherit it while it is open for writing, and it would not be
                 // executable then.
                 let script = format!("ulimit {limit} && exec \"$0\" \"$@\"");

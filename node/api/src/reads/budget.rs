@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout};
 
 pub(crate) use super::ledger::ConnectionUsage;
 use super::ledger::{Ledger, Placement, Waiter};
-pub(crate) use unsent::UnsentResponse;
+pub(crate) use unsent::{RepeatedRead, UnsentResponse};
 
 /// The size up to which a response is small.
 pub(super) const SMALL_RESPONSE_BYTES: usize = 64 << 10;

@@ -96,7 +96,7 @@ pub(crate) fn eviction_status(error: EvictedError) -> Status {
 /// A response body that sends encoded messages, followed by the trailers.
 struct EncodedBody {
     current: Option<Arc<UnsentResponse>>,
-    /// Reads the current message again after its eviction.
+    /// Reads the part of the current message that is not in memory.
     resumed: Option<BoxFuture<'static, Result<Arc<UnsentResponse>, EvictedError>>>,
     rest: Option<MessageStream>,
     ended: bool,

@@ -8,6 +8,9 @@
 //! inline ─▶ reader pool ─▶ estimate the size ─▶ wait for memory ─▶ reader pool ─▶ done
 //!   └─▶ done   └─▶ done           ▲─────────── estimate too low ────────┘
 //! ```
+//!
+//! A response that exceeds the node's limit is sent [piecewise](super::piecewise). A sorted one must be in memory as a
+//! whole, so it is rejected when the process runs out of free memory.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -18,7 +21,7 @@ use tonic::{Response, Status};
 
 use super::budget::{ClientBudget, Reservation, SMALL_RESPONSE_BYTES};
 use super::encoded_body::encoded_response;
-use super::range_encoder::{Framing, PartialSize, RangeEncoder};
+use super::range_encoder::{Framing, PartialSize, RangeEncoder, response_too_large};
 use crate::{Api, AppliedState, StateReadError};
 
 /// A range whose `limit` exceeds this value is unlikely to complete inline.
@@ -31,6 +34,15 @@ pub(crate) enum ReadAttempt {
     Sampled(PartialSize),
     /// The response needs about this many bytes. The attempt's memory has been released.
     NeedsMemory(usize),
+    /// The response exceeds this limit.
+    TooLarge(usize),
+}
+
+/// The result of reading a range into memory.
+enum WholeRange {
+    Encoded(RangeEncoder, RangeSummary, Revision),
+    /// The response exceeds this limit.
+    TooLarge(usize),
 }
 
 impl Api {
@@ -53,7 +65,16 @@ impl Api {
         until: Option<Instant>,
     ) -> Result<Response<RangeResponse>, Status> {
         let range = Arc::new(range);
-        let (encoder, summary, revision) = self.encode_range(client, &range, until).await?;
+        let (encoder, summary, revision) = match self.encode_range(client, &range, until).await? {
+            WholeRange::Encoded(encoder, summary, revision) => (encoder, summary, revision),
+            WholeRange::TooLarge(_) if framing == Framing::Unary && is_in_key_order(&range) => {
+                // The box keeps the futures of all other reads small.
+                let first_piece = Box::pin(self.read_piecewise(client, Arc::unwrap_or_clone(range), until));
+                return first_piece.await.map(encoded_response);
+            }
+            WholeRange::TooLarge(limit) => return Err(response_too_large(limit)),
+        };
+
         let header = self.header(revision);
         let response = encoder.finish(framing, Some(&header), summary)?;
         response.allow_resuming(|| {
@@ -65,8 +86,10 @@ impl Api {
             Box::new(move || {
                 let (api, client, range) = (api.clone(), client.clone(), range.clone());
                 Box::pin(async move {
-                    let (encoder, ..) = api.encode_range(&client, &range, until).await.ok()?;
-                    encoder.finish(framing, Some(&header), summary).ok()
+                    match api.encode_range(&client, &range, until).await.ok()? {
+                        WholeRange::Encoded(encoder, ..) => encoder.finish(framing, Some(&header), summary).ok(),
+                        WholeRange::TooLarge(_) => None,
+                    }
                 })
             })
         });
@@ -78,11 +101,15 @@ impl Api {
         client: &ClientBudget,
         range: &Arc<Range>,
         until: Option<Instant>,
-    ) -> Result<(RangeEncoder, RangeSummary, Revision), Status> {
-        let mut attempt = self.try_range_inline(client, range, usize::MAX, until).await?;
+    ) -> Result<WholeRange, Status> {
+        let limit = self.max_reply_bytes;
+        let mut attempt = self.try_range_inline(client, range, limit, until).await?;
         loop {
             let (reservation, sample) = match attempt {
-                Some(ReadAttempt::Complete(encoder, summary, revision)) => return Ok((encoder, summary, revision)),
+                Some(ReadAttempt::Complete(encoder, summary, revision)) => {
+                    return Ok(WholeRange::Encoded(encoder, summary, revision));
+                }
+                Some(ReadAttempt::TooLarge(limit)) => return Ok(WholeRange::TooLarge(limit)),
                 Some(ReadAttempt::NeedsMemory(bytes)) => (self.reserve_response(client, bytes, until).await?, None),
                 Some(ReadAttempt::Sampled(partial)) => (client.empty(), Some(partial)),
                 None => (client.empty(), None),
@@ -94,8 +121,8 @@ impl Api {
                     (true, Some(partial)) => {
                         Ok(estimate_size(store, &client, &range, partial, wanted)?.map(ReadAttempt::NeedsMemory))
                     }
-                    (true, None) => read_or_estimate(store, &client, &range, reservation, SMALL_RESPONSE_BYTES, wanted),
-                    (false, _) => read_or_estimate(store, &client, &range, reservation, usize::MAX, wanted),
+                    (true, None) => read_or_estimate(store, &client, &range, reservation, None, wanted),
+                    (false, _) => read_or_estimate(store, &client, &range, reservation, Some(limit), wanted),
                 }
             };
             // The box keeps the futures of inline reads small.
@@ -130,23 +157,36 @@ impl Api {
     }
 }
 
-/// Reads a range, or estimates its size if it does not fit. Returns `None` if the read was cancelled.
+fn is_in_key_order(range: &Range) -> bool {
+    range.sort_target == SortTarget::Key && range.sort_order != SortOrder::Descend
+}
+
+/// Reads a range, or estimates its size if it does not fit. Without the node's `limit`, only a small response fits.
+/// Returns `None` if the read was cancelled.
 fn read_or_estimate(
     store: &dyn AppliedState,
     client: &ClientBudget,
     range: &Range,
     reservation: Reservation,
-    max_bytes: usize,
+    limit: Option<usize>,
     wanted: StillWanted<'_>,
 ) -> Result<Option<ReadAttempt>, StateReadError> {
     let reserved = reservation.bytes();
-    let mut encoder = RangeEncoder::new(reservation, max_bytes);
+    let mut encoder = RangeEncoder::new(reservation, limit.unwrap_or(SMALL_RESPONSE_BYTES));
+    if limit.is_some() && !is_in_key_order(range) {
+        encoder.allow_using_free_memory();
+    }
+
     if let Some((summary, revision)) = store.range(range, &mut encoder, wanted)? {
         return Ok(Some(ReadAttempt::Complete(encoder, summary, revision)));
     }
     let Some(partial) = encoder.full_at() else {
         return Ok(None);
     };
+    if let (Some(_), Some(exceeded)) = (limit, encoder.exceeded_limit()) {
+        return Ok(Some(ReadAttempt::TooLarge(exceeded)));
+    }
+
     drop(encoder);
     // Each estimate at least doubles the previous one, so a read is repeated only a few times.
     let estimate = estimate_size(store, client, range, partial, wanted)?;
@@ -167,7 +207,7 @@ fn estimate_size(
         range.min_create_revision,
         range.max_create_revision,
     ];
-    if filters != [0; 4] || range.sort_target != SortTarget::Key || range.sort_order == SortOrder::Descend {
+    if filters != [0; 4] || !is_in_key_order(range) {
         // The count does not tell how many keys pass a filter, or are buffered for sorting.
         return Ok(Some(2 * partial.bytes));
     }

@@ -1,6 +1,6 @@
 //! Encodes a range response in wire format while its keys are being read.
 //!
-//! A range can be as large as the store. Its keys are copied only once, from storage into the chunks of the message. A
+//! A range can be large. Its keys are copied only once, from storage into the chunks of the message. A
 //! response therefore needs no more memory than its encoded size. Each chunk is freed as soon as it is sent.
 
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::encoding::{WireType, encode_key, encode_varint};
 use proto::etcdserverpb::ResponseHeader;
+use resources::memory::{read_limit, read_resident};
 use storage::machine::{KeyValueRef, Page, RangeSummary};
 use tonic::Status;
 
@@ -19,6 +20,9 @@ pub(crate) use super::encoded_body::{take_encoded, use_encoded_body};
 const RESERVED_FRONT_BYTES: usize = 5 + 6 + 2 + 4 * 11;
 /// The space reserved after the keys, for the fields `more` and `count`.
 const RESERVED_BACK_BYTES: usize = 2 + 11;
+
+/// No response may use the last part of the process's memory, which is its limit divided by this.
+const MEMORY_RESERVE_DIVISOR: u64 = 8;
 
 /// The message type that carries the response.
 #[derive(Copy, Clone, PartialEq, Eq)]
@@ -47,6 +51,8 @@ pub(crate) struct RangeEncoder {
     keys: usize,
     /// The size above which no pair but the first is accepted.
     max_bytes: usize,
+    /// Whether `max_bytes` grows while the process has free memory.
+    may_use_free_memory: bool,
     full_at: Option<PartialSize>,
 }
 
@@ -59,8 +65,20 @@ impl RangeEncoder {
             bytes: 0,
             keys: 0,
             max_bytes,
+            may_use_free_memory: false,
             full_at: None,
         }
+    }
+
+    /// Lets the response exceed its maximum size for as long as the process has free memory.
+    pub(super) fn allow_using_free_memory(&mut self) {
+        self.may_use_free_memory = true;
+    }
+
+    /// Returns the maximum size, if that is what has made the encoder full.
+    pub(super) fn exceeded_limit(&self) -> Option<usize> {
+        let partial = self.full_at?;
+        (partial.bytes > self.max_bytes).then_some(self.max_bytes)
     }
 
     /// Returns the size at which the encoder has rejected a pair, if it has.
@@ -74,15 +92,21 @@ impl RangeEncoder {
     }
 
     /// Reserves memory for `more` bytes, or records that the encoder is full.
-    fn try_reserve(&mut self, more: usize, max_bytes: usize) -> bool {
+    fn try_reserve(&mut self, more: usize, is_limited: bool) -> bool {
         let bytes = RESERVED_FRONT_BYTES + self.bytes + more + RESERVED_BACK_BYTES;
+        if bytes > self.max_bytes && self.may_use_free_memory {
+            // Half of it, because other work may need more memory before the next check.
+            self.max_bytes = self.max_bytes.saturating_add(free_memory() / 2).min(u32::MAX as usize);
+        }
+
         // The reservation grows in steps, because it changes counters that all threads share.
         let step = if bytes <= SMALL_RESPONSE_BYTES {
             bytes.next_power_of_two()
         } else {
             bytes + bytes / 8
         };
-        let fits = bytes <= max_bytes && (bytes <= self.reservation.bytes() || self.reservation.try_grow_to(step));
+        let is_allowed = bytes <= self.max_bytes || !is_limited;
+        let fits = is_allowed && (bytes <= self.reservation.bytes() || self.reservation.try_grow_to(step));
         if !fits {
             self.full_at = Some(PartialSize {
                 bytes,
@@ -137,7 +161,7 @@ impl Page for RangeEncoder {
     fn take(&mut self, found: &KeyValueRef<'_>) -> bool {
         let (length, whole) = key_value_lengths(found);
         let is_first = self.keys == 0;
-        if !self.try_reserve(whole, if is_first { usize::MAX } else { self.max_bytes }) {
+        if !self.try_reserve(whole, !is_first) {
             return false;
         }
         if is_first {
@@ -150,12 +174,25 @@ impl Page for RangeEncoder {
     }
 
     fn holds(&mut self, bytes: usize) -> bool {
-        self.try_reserve(bytes, self.max_bytes)
+        self.try_reserve(bytes, true)
     }
 
     fn clear(&mut self) {
         (self.writer, self.bytes, self.keys, self.full_at) = (ChunkWriter::default(), 0, 0, None);
     }
+}
+
+/// Returns by how much the process may still grow for a response.
+fn free_memory() -> usize {
+    let limit = read_limit().unwrap_or(0);
+    let free = (limit - limit / MEMORY_RESERVE_DIVISOR).saturating_sub(read_resident());
+    usize::try_from(free).unwrap_or(0)
+}
+
+pub(super) fn response_too_large(max_bytes: usize) -> Status {
+    Status::resource_exhausted(format!(
+        "synod: the response exceeds this node's limit of {max_bytes} bytes: request less data"
+    ))
 }
 
 /// Returns the length for gRPC's message prefix.

@@ -8,6 +8,7 @@ use tonic::{Response, Status};
 
 use super::budget::{ClientBudget, SMALL_RESPONSE_BYTES};
 use super::encoded_body::encoded_response;
+use super::range_encoder::response_too_large;
 use super::reply_encoder::ReplyEncoder;
 use crate::error::applied_without_response;
 use crate::{Api, AppliedState, StateReadError};
@@ -107,11 +108,7 @@ impl Api {
             reservation = match self.read_on_pool(until, attempt).await? {
                 ReplyAttempt::Complete(encoder, found) => return Ok((encoder, found)),
                 ReplyAttempt::NeedsMemory(bytes) => self.reserve_response(client, bytes, until).await?,
-                ReplyAttempt::TooLarge => {
-                    return Err(Status::resource_exhausted(format!(
-                        "synod: the response exceeds this node's limit of {max_bytes} bytes: request less data"
-                    )));
-                }
+                ReplyAttempt::TooLarge => return Err(response_too_large(max_bytes)),
             };
         }
     }

@@ -1,17 +1,19 @@
 //! The memory for responses, which all clients and keyspaces share.
 
+use std::process::Command;
+
 use bytes::Bytes;
 use prost::Message;
 use proto::etcdserverpb::kv_client::KvClient;
-use proto::etcdserverpb::range_request::SortTarget;
-use proto::etcdserverpb::{DeleteRangeRequest, RangeRequest};
+use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, RangeResponse};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::{put_with_retry, retry_until_ok};
-use crate::support::{Cluster, put};
+use crate::support::{Cluster, http_request, put};
 
 /// Together, the values are larger than the memory for responses.
 const KEYS: usize = 80;
@@ -43,7 +45,10 @@ async fn await_in_flight(cluster: &Cluster, is_done: impl Fn(u64) -> bool) {
 }
 
 async fn start_with_keys() -> Cluster {
-    let mut cluster = Cluster::prepare(1, "majority");
+    fill(Cluster::prepare(1, "majority")).await
+}
+
+async fn fill(mut cluster: Cluster) -> Cluster {
     cluster.set("limits.memory_budget=128MiB");
     cluster.bootstrap().await;
     let value = "v".repeat(VALUE_BYTES);
@@ -94,41 +99,112 @@ async fn lists_overtake_an_unread_response_and_wait_for_memory_instead_of_failin
     await_in_flight(&cluster, |bytes| bytes < VALUE_BYTES as u64).await;
 }
 
-/// Deletes all keys with `prev_kv`, stops reading until a list has evicted the response, and returns its status.
-async fn evict_deletion(range_end: String) -> Status {
-    let cluster = start_with_keys().await;
-    let mut other = connect(&cluster).await;
-    let before = other.put(put("a", "")).await.expect("a put").into_inner();
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_list_that_exceeds_the_memory_is_sent_in_pieces_unless_it_is_sorted() {
+    let unshare = Command::new("unshare")
+        .args(["--map-root-user", "--mount", "true"])
+        .status();
+    if !unshare.is_ok_and(|status| status.success()) {
+        return eprintln!("LEFT OUT: a node with little memory needs user namespaces and unshare");
+    }
+
+    // No memory is free, so a response may take only a quarter of the budget, which is less than the values.
+    let mut cluster = Cluster::prepare(1, "majority");
+    let meminfo = cluster.directory.path().join("meminfo");
+    std::fs::write(&meminfo, "MemTotal: 32768 kB\n").expect("a file");
+    cluster.members[0].meminfo = Some(meminfo);
+    let cluster = fill(cluster).await;
+    let mut client = connect(&cluster).await;
+
+    let mut expected = Vec::new();
+    for key in 0..KEYS {
+        let request = RangeRequest {
+            key: format!("k{key:02}").into(),
+            ..RangeRequest::default()
+        };
+        expected.extend(client.range(request).await.expect("a key").into_inner().kvs);
+    }
+    let filtered = RangeRequest {
+        min_mod_revision: expected[2].mod_revision,
+        ..list(KEYS - 5, SortTarget::Key)
+    };
+    let page = client.range(filtered).await.expect("a page").into_inner();
+    assert!(page.kvs == expected[2..KEYS - 3]);
+    assert_eq!((page.count, page.more), (KEYS as i64, true));
+
+    let json = r#"{"key":"aw==","range_end":"bA=="}"#;
+    let response = http_request(cluster.members[0].clients, "POST /v3/kv/range", &["Host: x"], json).await;
+    let body = response.expect("a response").body;
+    assert!(body.len() > KEYS * VALUE_BYTES && body.contains(r#""count":"80"}"#));
+
+    let descending = RangeRequest {
+        sort_order: SortOrder::Descend.into(),
+        ..list(0, SortTarget::Key)
+    };
+    for sorted in [list(0, SortTarget::Mod), descending] {
+        let status = client.range(sorted).await.map(drop).expect_err("it does not fit");
+        assert_eq!(status.code(), Code::ResourceExhausted, "{status}");
+    }
+
+    // While a client pauses, the node holds only a piece, and later writes do not change the response.
+    let mut body = start_call(&cluster, "Range", &list(0, SortTarget::Key)).await;
+    await_in_flight(&cluster, |bytes| (VALUE_BYTES as u64..4 << 20).contains(&bytes)).await;
+    client.put(put("k79", "later")).await.expect("a put");
+    let (message, status) = read_to_end(&mut body).await;
+    assert_eq!(status.code(), Code::Ok, "{status}");
+    assert!(RangeResponse::decode(&message[5..]).expect("a response").kvs == expected);
+}
+
+/// Starts a KV call, of whose response only the first window is sent until the test reads it.
+async fn start_call(cluster: &Cluster, method: &str, message: &impl Message) -> h2::RecvStream {
     let socket = TcpStream::connect(("127.0.0.1", cluster.members[0].clients)).await;
     let (mut client, connection) = h2::client::handshake(socket.expect("a socket")).await.expect("HTTP/2");
     tokio::spawn(connection);
-    let head = http::Request::post("http://127.0.0.1/etcdserverpb.KV/DeleteRange")
+
+    let head = http::Request::post(format!("http://127.0.0.1/etcdserverpb.KV/{method}"))
         .header("content-type", "application/grpc")
         .header("te", "trailers");
     let (response, mut request) = client
         .send_request(head.body(()).expect("a request"), false)
         .expect("a stream");
+    let length = u32::try_from(message.encoded_len()).expect("a short message");
+    let message = [&[0][..], &length.to_be_bytes(), &message.encode_to_vec()].concat();
+    request.send_data(Bytes::from(message), true).expect("an open stream");
+    response.await.expect("headers").into_body()
+}
+
+async fn read_to_end(body: &mut h2::RecvStream) -> (Vec<u8>, Status) {
+    let mut received = Vec::new();
+    while let Some(data) = body.data().await {
+        let data = data.expect("no reset");
+        body.flow_control()
+            .release_capacity(data.len())
+            .expect("received bytes");
+        received.extend_from_slice(&data);
+    }
+
+    let trailers = body.trailers().await.expect("no reset").expect("trailers");
+    (received, Status::from_header_map(&trailers).expect("a status"))
+}
+
+/// Deletes all keys with `prev_kv`, stops reading until a list has evicted the response, and returns its status.
+async fn evict_deletion(range_end: String) -> Status {
+    let cluster = start_with_keys().await;
+    let mut other = connect(&cluster).await;
+    let before = other.put(put("a", "")).await.expect("a put").into_inner();
     let delete = DeleteRangeRequest {
         key: "k".into(),
         range_end: range_end.into(),
         prev_kv: true,
     };
-    let length = u32::try_from(delete.encoded_len()).expect("a short message");
-    let message = [&[0][..], &length.to_be_bytes(), &delete.encode_to_vec()].concat();
-    request.send_data(Bytes::from(message), true).expect("an open stream");
-    let mut body = response.await.expect("headers").into_body();
+    let mut body = start_call(&cluster, "DeleteRange", &delete).await;
 
     let old_keys = RangeRequest {
         revision: before.header.expect("a header").revision,
         ..list(0, SortTarget::Key)
     };
     other.range(old_keys).await.expect("a list");
-    while let Some(data) = body.data().await {
-        let bytes = data.expect("no reset").len();
-        body.flow_control().release_capacity(bytes).expect("received bytes");
-    }
-    let trailers = body.trailers().await.expect("no reset").expect("trailers");
-    Status::from_header_map(&trailers).expect("a status")
+    read_to_end(&mut body).await.1
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -24,6 +24,8 @@ pub(super) struct UnsentChunks {
     last_read_at: Instant,
     eviction: Option<EvictionCause>,
     read_again: Option<RepeatedRead>,
+    /// If the chunks are only a piece of the response: the size of the later pieces, and the read of the next one.
+    continuation: Option<(usize, RepeatedRead)>,
 }
 
 #[derive(Copy, Clone, PartialEq, Eq)]
@@ -69,6 +71,14 @@ impl UnsentChunks {
         EvictedError { applied_at }
     }
 
+    /// Returns the read of the next piece, if all of this one was sent.
+    fn take_continuation(&mut self) -> Option<RepeatedRead> {
+        if self.eviction.is_some() {
+            return None;
+        }
+        self.continuation.take().map(|(_, read)| read)
+    }
+
     /// Drops all but the last `bytes`.
     fn keep_last(&mut self, bytes: usize) {
         while self.queued_bytes > bytes
@@ -95,13 +105,20 @@ impl UnsentResponse {
                 last_read_at: Instant::now(),
                 eviction: None,
                 read_again: None,
+                continuation: None,
             }),
         })
     }
 
     /// Returns the number of bytes that are not sent yet.
     pub(crate) fn queued_bytes(&self) -> usize {
-        lock(&self.state).queued_bytes
+        let state = lock(&self.state);
+        state.queued_bytes + state.continuation.as_ref().map_or(0, |(bytes, _)| *bytes)
+    }
+
+    /// Appends `bytes` that are not in memory, and of which `read` yields the first piece.
+    pub(crate) fn continue_with(&self, bytes: usize, read: RepeatedRead) {
+        lock(&self.state).continuation = Some((bytes, read));
     }
 
     /// Lets the response survive preemptions, and one stall. `read_again` is called only if it can be evicted at all.
@@ -110,8 +127,14 @@ impl UnsentResponse {
         state.read_again = state.reservation.placement.map(|_| read_again());
     }
 
-    /// Returns the unsent part of an evicted response, if that can be read again.
+    /// Returns the unsent part of an evicted response, if that can be read again, or else the response's next piece.
     pub(crate) async fn resume(self: Arc<Self>) -> Result<Arc<UnsentResponse>, EvictedError> {
+        let continuation = lock(&self.state).take_continuation();
+        if let Some(read) = continuation {
+            let next_piece = read();
+            return next_piece.await.ok_or_else(|| lock(&self.state).error());
+        }
+
         let (read_again, unsent_bytes, cause, error) = {
             let mut state = lock(&self.state);
             state.reservation.client.set_stalled(false);
@@ -132,7 +155,8 @@ impl UnsentResponse {
         Ok(response)
     }
 
-    /// Returns the next chunk, and releases the memory of the previous one.
+    /// Returns the next chunk, and releases the memory of the previous one. Fails if that chunk is not in memory, and
+    /// the caller must [resume](UnsentResponse::resume) the response.
     pub(crate) fn next(&self) -> Result<Option<Bytes>, EvictedError> {
         let state = &mut *lock(&self.state);
         if state.eviction.is_some() {
@@ -141,7 +165,10 @@ impl UnsentResponse {
         state.reservation.shrink_to(state.queued_bytes);
         let Some(chunk) = state.chunks.pop_front() else {
             state.reservation.client.set_stalled(false);
-            return Ok(None);
+            return match state.continuation {
+                Some(_) => Err(state.error()),
+                None => Ok(None),
+            };
         };
         state.queued_bytes -= chunk.len();
         state.last_read_at = Instant::now();
