@@ -112,6 +112,19 @@ setup_tests() {
     [ ${#missing[@]} = 0 ] || packages "${missing[@]}"
 }
 
+# etcd3gw and aetcd, for the tests of real nodes. Those derive the same directory from the requirements.
+setup_python_clients() {
+    local requirements=node/tests/nodes/clients/python/requirements.txt home
+    home=${XDG_CACHE_HOME:-$HOME/.cache}/synod-python-clients-$(sha256sum "$requirements" | cut -c 1-12)
+    if [ ! -e "$home/complete" ]; then
+        python3 -c 'import ensurepip' 2>/dev/null || packages python3-venv
+        say "installing etcd3gw and aetcd"
+        python3 -m venv --clear "$home" \
+            && "$home/bin/pip" install --quiet --require-hashes -r "$requirements" \
+            && touch "$home/complete"
+    fi
+}
+
 # The test runner. The newest version may need a newer compiler than ours.
 setup_nextest() {
     setup_commands python3

@@ -1,14 +1,11 @@
 //! Serves clients on a port: connects [`listen`] to the [edge](crate::edge).
 
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use engine::client_connection::ClientConnection;
 use settings::keyspace::DEFAULT;
-use socket2::{SockRef, TcpKeepalive};
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
@@ -23,9 +20,6 @@ use crate::edge::keyspace_services::KeyspaceServices;
 use crate::edge::routing::ConnectionRouter;
 use crate::listen::{self, AcceptedConnection, HttpVersion, Port, RequestRejection};
 
-/// TCP keep-alive: the idle time before the first probe, and the interval between probes.
-const TCP_KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
-const TCP_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// A client is sent away only after this time, which limits the handshakes of one that comes back to this node.
 const MIN_CONNECTION_AGE: Duration = Duration::from_secs(1);
 
@@ -83,9 +77,6 @@ impl PortOwner {
 }
 
 async fn serve_connections(port: Port, owner: PortOwner, stop: watch::Receiver<bool>) {
-    if let Err(error) = enable_tcp_keepalive(&port.listener) {
-        warn!(%error, "failed to enable TCP keep-alive; connections of dead clients may stay open");
-    }
     let (stopping, owner, names) = (stop.clone(), Arc::new(owner), port.resolver.clone());
     let serve = move |guest: AcceptedConnection| {
         let (stopping, owner, names) = (stopping.clone(), owner.clone(), names.clone());
@@ -150,15 +141,6 @@ async fn serve_connections(port: Port, owner: PortOwner, stop: watch::Receiver<b
     listen::accept(port, stop, serve).await;
 }
 
-/// Enables TCP keep-alive, which accepted connections inherit. HTTP/2 has its own pings, but a watch over HTTP/1.1
-/// would otherwise detect a dead client only at the next event.
-fn enable_tcp_keepalive(listener: &TcpListener) -> io::Result<()> {
-    let keepalive = TcpKeepalive::new()
-        .with_time(TCP_KEEPALIVE_IDLE)
-        .with_interval(TCP_KEEPALIVE_INTERVAL);
-    SockRef::from(listener).set_tcp_keepalive(&keepalive)
-}
-
 /// Logs a warning at startup if authentication is disabled.
 async fn warn_if_auth_disabled(api: Api, at: SocketAddr, stop: watch::Receiver<bool>) {
     tokio::select! {
@@ -177,28 +159,6 @@ async fn warn_if_auth_disabled(api: Api, at: SocketAddr, stop: watch::Receiver<b
             clients = %at,
             "authentication is disabled: any client that can reach this port can read and change {scope}. \
              To enable it: etcdctl auth enable"
-        );
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::net::TcpStream;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn accepted_connections_inherit_tcp_keepalive() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback has ports");
-        enable_tcp_keepalive(&listener).expect("keep-alive is supported");
-        let at = listener.local_addr().expect("it is bound");
-        let (client, accepted) = tokio::join!(TcpStream::connect(at), listener.accept());
-        let (accepted, _) = accepted.expect("a client comes");
-        let socket = SockRef::from(&accepted);
-        assert!(client.is_ok() && socket.keepalive().expect("the option is readable"));
-        assert_eq!(
-            socket.tcp_keepalive_time().expect("the option is readable"),
-            TCP_KEEPALIVE_IDLE
         );
     }
 }

@@ -75,6 +75,12 @@ pub fn can_accept_connection(connections: usize) -> bool {
     files.free() > reserve
 }
 
+/// Returns whether idle connections should be closed. That begins well before they keep clients or keyspaces out.
+pub fn are_files_scarce() -> bool {
+    let files = FileUsage::counted_within(FILE_COUNT_TTL);
+    files.free() < files.limit / 4
+}
+
 /// A limit of the operating system that leaves no room for another keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ResourceLimitError {

@@ -34,8 +34,11 @@ pub(crate) const MAX_STREAMS: u32 = 16 << 10;
 /// The maximum number of requests that a client may cancel before the server has started them. Exceeding this limit is
 /// treated as a rapid reset attack.
 pub(crate) const MAX_RESET_STREAMS: usize = 1024;
+/// Frequent pings keep proxies from closing the connection of an idle watch.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a client may pause, for example in a debugger. etcd sends its first ping after this time. TCP detects a
+/// dead host sooner.
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// The maximum total size of a request's headers. A request that exceeds the limit is rejected. If it exceeds the limit
 /// several times over, the connection is closed.

@@ -9,6 +9,7 @@
 //! | [`connection`], [`http2`], [`grpc`] | serve all other HTTP/2 requests through hyper and tonic |
 //! | [`dispatch`] | routes a gRPC call to its service |
 //! | [`gateway`], [`origin`] | the JSON gateway; its cross-origin protection |
+//! | [`raw_output`] | lets an HTTP/1.1 response write its own chunks |
 //! | [`request_budget`], [`compression`] | the memory limit for incoming requests; gzip for responses |
 //! | [`stream_window`] | holds back large requests at their clients |
 //! | [`reflection`] | gRPC reflection and health, for generic tools |
@@ -24,6 +25,7 @@ pub(crate) mod keyspace_selector;
 pub(crate) mod keyspace_services;
 mod origin;
 mod range_fallback;
+pub(crate) mod raw_output;
 pub(crate) mod reflection;
 pub(crate) mod rejection;
 pub(crate) mod request_budget;

@@ -28,7 +28,7 @@ const UNRESERVED_BYTES: usize = INITIAL_WINDOW as usize;
 
 /// The part of an HTTP body that is read before memory for all of it is requested. It is well below the window, which a
 /// client that pads its frames cannot fill with data.
-const BODY_START_BYTES: usize = UNRESERVED_BYTES / 2;
+pub(super) const BODY_START_BYTES: usize = UNRESERVED_BYTES / 2;
 
 /// How long a message may wait for its reservation, and then how long it may take to arrive.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -55,7 +55,7 @@ impl RequestBudget {
     }
 
     /// Reserves `bytes` bytes. Only a large message waits until they are available.
-    async fn reserve(&self, bytes: usize) -> Result<RequestPermit, Status> {
+    pub(super) async fn reserve(&self, bytes: usize) -> Result<RequestPermit, Status> {
         if let Some(memory) = self.memory.try_reserve(RequestClass::Large, bytes) {
             return Ok(memory);
         }
@@ -109,8 +109,12 @@ impl RequestBudget {
     }
 
     async fn receive(&self, body: &mut BodyCollector, length: usize) -> Result<(), Status> {
-        let read = timeout(self.timeout, body.read_to(length)).await;
-        read.map_err(|_elapsed| timeout_error(self.timeout))?.unwrap_or(Ok(()))
+        self.within_timeout(body.read_to(length)).await?.unwrap_or(Ok(()))
+    }
+
+    pub(super) async fn within_timeout<T>(&self, receive: impl Future<Output = T>) -> Result<T, Status> {
+        let received = timeout(self.timeout, receive).await;
+        received.map_err(|_elapsed| timeout_error(self.timeout))
     }
 
     /// Returns the maximum size of a message.
@@ -143,11 +147,7 @@ impl BodyCollector {
         while self.length < length {
             let chunk = match self.chunks.next().await {
                 Some(Ok(chunk)) => chunk,
-                Some(Err(error)) => {
-                    return Some(Err(Status::invalid_argument(format!(
-                        "the request cannot be read: {error}"
-                    ))));
-                }
+                Some(Err(error)) => return Some(Err(unreadable(error))),
                 None => return Some(Ok(())),
             };
             self.length += chunk.len();
@@ -171,6 +171,10 @@ impl BodyCollector {
 /// Returns etcd's error for a message that is far too large.
 pub(crate) fn larger_than_max(length: impl Display, most: impl Display) -> Status {
     Status::resource_exhausted(format!("grpc: received message larger than max ({length} vs. {most})"))
+}
+
+pub(super) fn unreadable(error: axum::Error) -> Status {
+    Status::invalid_argument(format!("the request cannot be read: {error}"))
 }
 
 fn timeout_error(timeout: Duration) -> Status {

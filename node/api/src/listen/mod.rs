@@ -9,7 +9,7 @@
 //! preface, or an HTTP/1.1 request. These bytes must arrive within a timeout, and the number of connections is limited
 //! ([`limits`]).
 //!
-//! * [`http`]: serves HTTP/1.1, and rejects connections
+//! * [`http`]: serves HTTP/1.1, and rejects connections; `header_timer` decides when an idle one is closed
 //! * [`tls`]: a port's certificates; `client_verifier` verifies client certificates, and `tenants` loads the CAs of
 //!   keyspaces
 //! * `client_validity`: ends a connection whose certificate has expired or was revoked
@@ -18,6 +18,7 @@
 
 mod client_validity;
 mod client_verifier;
+mod header_timer;
 pub mod http;
 mod local_cas;
 mod rejection_metrics;
@@ -40,6 +41,7 @@ use base::audit::{Actor, Event, Outcome};
 use base::tls::TLS_REQUIRED_MESSAGE;
 use bytes::BytesMut;
 use resources::limits;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
@@ -70,6 +72,9 @@ const BACKLOG: u32 = 4096;
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The timeout for the TLS handshake and protocol detection together.
 const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// TCP keep-alive: the idle time before the first probe, and the interval between probes.
+const TCP_KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
+const TCP_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The size of the buffer for protocol detection.
 const DETECTION_BUFFER_BYTES: usize = 1024;
 /// The first byte of a TLS connection.
@@ -164,6 +169,10 @@ pub async fn accept<F>(
         pages: _,
         resolver: _,
     } = port;
+    if let Err(error) = enable_tcp_keepalive(&listener) {
+        warn!(%error, "failed to enable TCP keep-alive; connections of dead clients may stay open");
+    }
+
     let mut connections = JoinSet::new();
     // The number of open connections at the time the file limit was reached. The value stays set until a tenth of those
     // connections have closed, so that the warning is not repeated for every client.
@@ -223,6 +232,15 @@ pub async fn accept<F>(
     }
     drop(listener);
     while connections.join_next().await.is_some() {}
+}
+
+/// Enables TCP keep-alive, which accepted connections inherit. It detects a client whose host is gone, and keeps one
+/// whose process only pauses.
+fn enable_tcp_keepalive(listener: &TcpListener) -> io::Result<()> {
+    let keepalive = TcpKeepalive::new()
+        .with_time(TCP_KEEPALIVE_IDLE)
+        .with_interval(TCP_KEEPALIVE_INTERVAL);
+    SockRef::from(listener).set_tcp_keepalive(&keepalive)
 }
 
 /// Why a new connection cannot be served.
@@ -327,3 +345,23 @@ async fn negotiate(
 
 /// The start of the HTTP/2 preface, which is enough to distinguish it from any HTTP/1.1 request.
 const PREFACE: &[u8] = b"PRI";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn accepted_connections_inherit_tcp_keepalive() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback has ports");
+        enable_tcp_keepalive(&listener).expect("keep-alive is supported");
+        let at = listener.local_addr().expect("it is bound");
+        let (client, accepted) = tokio::join!(TcpStream::connect(at), listener.accept());
+        let (accepted, _) = accepted.expect("a client comes");
+        let socket = SockRef::from(&accepted);
+        assert!(client.is_ok() && socket.keepalive().expect("the option is readable"));
+        assert_eq!(
+            socket.tcp_keepalive_time().expect("the option is readable"),
+            TCP_KEEPALIVE_IDLE
+        );
+    }
+}

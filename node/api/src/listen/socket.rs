@@ -13,7 +13,9 @@ use tokio_rustls::server::TlsStream;
 
 use super::TrafficCounter;
 use super::client_validity::{self, ClientValidity};
+use super::header_timer::ReadCounter;
 use crate::client_ca_gate::ConnectionGates;
+use crate::edge::raw_output::RawOutput;
 
 /// How long to wait for the client to close the connection after this side has shut down.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -31,6 +33,8 @@ pub struct ClientSocket {
     validity: Option<ClientValidity>,
     /// Reads and writes also fail once a keyspace that the client has used is closed.
     gates: ConnectionGates,
+    /// Set for HTTP/1.1.
+    http1: Option<(ReadCounter, RawOutput)>,
 }
 
 enum Transport {
@@ -58,6 +62,7 @@ impl ClientSocket {
             linger: None,
             validity: None,
             gates: ConnectionGates::default(),
+            http1: None,
         }
     }
 
@@ -70,6 +75,7 @@ impl ClientSocket {
             linger: None,
             validity: Some(validity),
             gates: ConnectionGates::default(),
+            http1: None,
         }
     }
 
@@ -84,6 +90,12 @@ impl ClientSocket {
         ClientSocket { unread, ..self }
     }
 
+    /// Reports each read to `reads`, and makes each flush write `output` first.
+    pub(super) fn for_http1(self, reads: ReadCounter, output: RawOutput) -> ClientSocket {
+        let http1 = Some((reads, output));
+        ClientSocket { http1, ..self }
+    }
+
     /// Resolves shortly before the client's certificate expires, when the connection should be closed gracefully.
     pub fn certificate_expiring(&self) -> impl Future<Output = ()> + use<> {
         client_validity::expiring(self.validity.as_ref())
@@ -96,6 +108,12 @@ impl ClientSocket {
     fn check_access(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         self.gates.check()?;
         self.validity.as_mut().map_or(Ok(()), |validity| validity.check(cx))
+    }
+
+    fn record_read(&self) {
+        if let Some((reads, _)) = &self.http1 {
+            reads.increment();
+        }
     }
 
     fn record_sent(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
@@ -117,12 +135,16 @@ impl AsyncRead for ClientSocket {
                 // Frees the allocation.
                 self.unread = BytesMut::new();
             }
+            self.record_read();
             return Poll::Ready(Ok(()));
         }
         let before = buffer.filled().len();
         let read = either!(self.as_mut(), inner => Pin::new(inner).poll_read(cx, buffer));
         if let Some(traffic) = &self.traffic {
             traffic.received.inc_by((buffer.filled().len() - before) as u64);
+        }
+        if read.is_ready() {
+            self.record_read();
         }
         read
     }
@@ -152,7 +174,11 @@ impl AsyncWrite for ClientSocket {
         }
     }
 
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if let Some((_, output)) = &self.http1 {
+            let output = output.clone();
+            ready!(output.poll_drain(&mut *self, cx))?;
+        }
         either!(self, inner => Pin::new(inner).poll_flush(cx))
     }
 

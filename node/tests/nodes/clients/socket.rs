@@ -1,4 +1,4 @@
-//! Watches over WebSocket.
+//! Streaming calls over WebSocket.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -12,11 +12,15 @@ struct WebSocketClient(TcpStream);
 impl WebSocketClient {
     /// Sends an upgrade request, and returns the response headers and the connection.
     async fn open(member: &Member, headers: &str) -> (String, WebSocketClient) {
+        WebSocketClient::open_path(member, "watch", headers).await
+    }
+
+    async fn open_path(member: &Member, path: &str, headers: &str) -> (String, WebSocketClient) {
         let mut stream = TcpStream::connect(("127.0.0.1", member.clients))
             .await
             .expect("it listens");
         let request = format!(
-            "GET /v3/watch HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+            "GET /v3/{path} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
              Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n{headers}\r\n"
         );
         stream.write_all(request.as_bytes()).await.expect("written");
@@ -95,4 +99,28 @@ async fn a_websocket_serves_several_watches_and_reports_errors() {
     assert!(last_message.contains("etcdserver: server stopped"), "{last_message}");
     let stopped = tokio::time::timeout(TIMEOUT, stopped).await;
     stopped.expect("in time").expect("a clean shutdown");
+}
+
+#[tokio::test]
+async fn keep_alives_and_elections_are_served_over_websocket() {
+    let cluster = Cluster::start(1, "majority").await;
+    let node = &cluster.members[0];
+    post(node, "/v3/lease/grant", r#"{"ID":7,"TTL":3600}"#).await;
+    post(
+        node,
+        "/v3/election/campaign",
+        r#"{"name":"ZQ==","lease":7,"value":"bWU="}"#,
+    )
+    .await;
+
+    for (path, request, part) in [
+        ("lease/keepalive", r#"{"ID":7}"#, r#""TTL":"3600""#),
+        ("election/observe", r#"{"name":"ZQ=="}"#, r#""value":"bWU=""#),
+    ] {
+        let (head, mut socket) = WebSocketClient::open_path(node, path, "").await;
+        assert!(head.starts_with("HTTP/1.1 101 "), "{path}: {head}");
+        socket.send(request).await;
+        let response = socket.next().await.expect("a response");
+        assert!(response.contains(part), "{path}: {response}");
+    }
 }

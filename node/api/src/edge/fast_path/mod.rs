@@ -38,7 +38,7 @@ use std::error::Error;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -62,8 +62,7 @@ const MIN_READ_BYTES: usize = 4 << 10;
 const MAX_READ_BYTES: usize = 64 << 10;
 /// Reading from the client pauses while hyper has this many unread bytes.
 const MAX_HYPER_BACKLOG_BYTES: usize = 256 << 10;
-/// How long a client may go without reading once hyper's connection has closed. While hyper's connection is open, its
-/// keep-alive pings detect a dead client instead.
+/// How long a client may pause once its connection is being closed.
 const STALL_TIMEOUT: Duration = Duration::from_secs(50);
 
 pub(crate) type ConnectionError = Box<dyn Error + Send + Sync>;
@@ -95,7 +94,9 @@ pub(crate) struct FastPathConnection<S, C> {
     hyper_result: Option<Result<(), ConnectionError>>,
     /// Whether the client has closed its side of the connection.
     client_closed: bool,
-    /// The stall timer. It starts when hyper's connection closes, and is reset whenever the client reads or sends.
+    /// Whether a graceful shutdown has begun.
+    is_stopping: Arc<AtomicBool>,
+    /// The stall timer. It starts when the connection begins to close, and is reset whenever the client reads or sends.
     stall_timer: Option<Pin<Box<Sleep>>>,
     made_progress: bool,
 }
@@ -145,6 +146,14 @@ where
         let (hyper_pipe, far) = pipe();
         let hyper_requests = Arc::new(AtomicUsize::new(0));
         let connection = HyperConnection::new(far, service.clone(), hyper_requests.clone());
+
+        let is_stopping = Arc::new(AtomicBool::new(false));
+        let stopping = is_stopping.clone();
+        let stop = async move {
+            stop.await;
+            stopping.store(true, Ordering::Relaxed);
+        };
+
         let tasks = FuturesUnordered::new();
         tasks.push(ConnectionTask::Hyper(Box::pin(connection.serve(stop))));
         FastPathConnection {
@@ -161,6 +170,7 @@ where
             fast_path_first: true,
             hyper_result: None,
             client_closed: false,
+            is_stopping,
             stall_timer: None,
             made_progress: false,
         }
@@ -337,15 +347,15 @@ where
         }
     }
 
-    /// Returns whether the client has stopped reading for too long. This check is needed once hyper's connection has
-    /// closed, because hyper then no longer sends keep-alive pings.
+    /// Returns whether the client has stopped reading for too long. While hyper's connection is open, a client
+    /// that runs answers its pings.
     fn is_stalled(&mut self, cx: &mut Context<'_>) -> bool {
         let stall_timer = self.stall_timer.get_or_insert_with(|| Box::pin(sleep(STALL_TIMEOUT)));
         if std::mem::take(&mut self.made_progress) {
             stall_timer.as_mut().reset(Instant::now() + STALL_TIMEOUT);
         }
         while stall_timer.as_mut().poll(cx).is_ready() {
-            if self.responses.has_unsent() {
+            if self.hyper_result.is_none() || self.responses.has_unsent() {
                 return true;
             }
             stall_timer.as_mut().reset(Instant::now() + STALL_TIMEOUT);
@@ -367,7 +377,8 @@ where
         if let Poll::Ready(hyper_result) = this.poll_connection(cx) {
             return Poll::Ready(hyper_result);
         }
-        if this.hyper_result.is_some() && this.is_stalled(cx) {
+        let is_closing = this.hyper_result.is_some() || this.is_stopping.load(Ordering::Relaxed);
+        if is_closing && this.is_stalled(cx) {
             return Poll::Ready(Err(io::Error::from(io::ErrorKind::TimedOut).into()));
         }
         // Free the buffers of an idle connection.

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
@@ -424,6 +425,23 @@ async fn a_stopping_server_finishes_started_requests_and_announces_the_last_stre
     }
     ended.sort_unstable();
     assert_eq!(ended, [1, 3, 5, 7]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_pauses_keeps_its_connection_but_does_not_delay_a_shutdown() {
+    const PAUSE: Duration = Duration::from_secs(600);
+    let (near, far) = duplex(BUFFER_BYTES);
+    let (stop, stopped) = oneshot::channel();
+    let socket = ChunkedSocket(far, BUFFER_BYTES);
+    let mut server = tokio::spawn(serve(CountingService::new(), socket, true, stopped));
+    let mut raw = RawClient(near);
+    raw.0.write_all(PREFACE).await.expect("the write succeeds");
+
+    assert!(tokio::time::timeout(PAUSE, &mut server).await.is_err());
+    raw.next_of_kind(frame::PING).await.expect("an unanswered PING");
+
+    drop(stop);
+    assert!(tokio::time::timeout(PAUSE, server).await.is_ok());
 }
 
 #[tokio::test]

@@ -5,29 +5,41 @@
 //! passed to the [`ServiceRouter`], so every gRPC call is available here. The message descriptors come from the same
 //! files as the generated code.
 //!
-//! A streaming call returns one line per response: `{"result":{…}}`. Watches are also served over WebSocket
-//! ([`websocket`]).
+//! A streaming call returns one line per response: `{"result":{…}}`, in [one HTTP chunk](chunks). Its client may
+//! [send further requests](request_stream) meanwhile. Such calls are also served over WebSocket ([`websocket`]).
 
+mod chunks;
+mod event_size;
 mod json;
 mod paths;
 mod request;
+mod request_stream;
 mod response;
 mod stream;
 mod websocket;
 
-use axum::body::Body;
-use axum::extract::{Path, State};
+use std::pin::Pin;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, HttpBody};
+use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use axum::{Extension, Router};
 use futures_util::{StreamExt, TryStreamExt};
-use http::{HeaderMap, HeaderValue, StatusCode, header};
+use http::request::Parts;
+use http::{HeaderValue, StatusCode, header};
+use prost_reflect::MethodDescriptor;
+use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::dispatch::ServiceRouter;
 use super::grpc::rewrite_size_error;
-use super::stream_window::{SharedWindow, StreamWindow};
+use super::raw_output::RawOutput;
+use super::stream_window::SharedWindow;
 use crate::context::ConnectionInfo;
+use crate::request_memory::RequestReservation;
+use crate::services::watch::EventSizer;
 use request::{frames, method, request};
 pub(crate) use response::error_response;
 use response::json_response;
@@ -36,6 +48,8 @@ use stream::MessageReader;
 /// The factor by which a JSON request may exceed the gRPC limit. Base64 adds a third, and the rest allows for field
 /// names and white space.
 const JSON_SIZE_FACTOR: usize = 2;
+/// How long the response to a request stream waits for the first request, so that its error can set the HTTP status.
+const FIRST_REQUEST_WAIT: Duration = Duration::from_secs(1);
 /// The version prefixes of the gateway's paths. The last two are for clients of etcd 3.3 and 3.4.
 const VERSIONS: [&str; 3] = ["v3", "v3beta", "v3alpha"];
 
@@ -53,67 +67,49 @@ pub(crate) fn is_gateway_path(path: &str) -> bool {
     path.split('/').any(|part| VERSIONS.contains(&part))
 }
 
-async fn handle(
-    State(calls): State<ServiceRouter>,
-    Path(path): Path<String>,
-    reached: Option<Extension<ConnectionInfo>>,
-    window: Option<Extension<SharedWindow>>,
-    uri: http::Uri,
-    mut headers: HeaderMap,
-    body: Body,
-) -> Response {
+async fn handle(State(calls): State<ServiceRouter>, Path(path): Path<String>, request: Request) -> Response {
+    let (mut head, body) = request.into_parts();
     // In HTTP/2, the host is part of the URI.
-    if let Some(host) = uri
-        .authority()
-        .and_then(|host| HeaderValue::try_from(host.as_str()).ok())
+    if let Some(host) = head.uri.authority()
+        && let Ok(host) = HeaderValue::try_from(host.as_str())
     {
-        headers.entry(header::HOST).or_insert(host);
+        head.headers.entry(header::HOST).or_insert(host);
     }
+
     let Some(call) = paths::grpc_method(&path) else {
         return (StatusCode::NOT_FOUND, "Not Found\n").into_response();
     };
-    let window = window.and_then(|Extension(window)| window.take());
-    match translate(&calls, call, (&headers, reached), body, window).await {
+    match translate(&calls, call, &head, body).await {
         Ok(response) => response,
         Err(status) => error_response(&status),
     }
 }
 
-async fn translate(
-    calls: &ServiceRouter,
-    call: &str,
-    (headers, reached): (&HeaderMap, Option<Extension<ConnectionInfo>>),
-    body: Body,
-    window: Option<StreamWindow>,
-) -> Result<Response, Status> {
+async fn translate(calls: &ServiceRouter, call: &str, head: &Parts, body: Body) -> Result<Response, Status> {
     let method = method(call).ok_or_else(|| Status::unimplemented(format!("synod: {call} is not served yet")))?;
-    let intake = calls.request_budget();
-    let json = intake
-        .read(body, window, JSON_SIZE_FACTOR * intake.max_message_bytes())
-        .await?;
-    let frames = frames(&json.bytes, &method)?;
+    let (body, reservation) = read_requests(calls, &method, head, body).await?;
+    let output = head.extensions.get::<RawOutput>();
+
+    let mut request = request(call, &head.headers, body)?;
+    let extensions = request.extensions_mut();
+    if let Some(reached) = head.extensions.get::<ConnectionInfo>() {
+        extensions.insert(*reached);
+    }
     // Other calls may last indefinitely, so they release their memory here.
-    let reservation = json.into_reservation().filter(|_| call.starts_with("etcdserverpb.KV/"));
-    // A watch client keeps reading events after it has sent its request, so the request stream must stay open.
-    let body = if call == websocket::WATCH {
-        let first = futures_util::stream::iter([Ok::<_, std::convert::Infallible>(frames)]);
-        Body::from_stream(first.chain(futures_util::stream::pending()))
-    } else {
-        Body::from(frames)
-    };
-    let mut request = request(call, headers, body)?;
-    if let Some(Extension(reached)) = reached {
-        request.extensions_mut().insert(reached);
+    if let Some(reservation) = reservation.filter(|_| call.starts_with("etcdserverpb.KV/")) {
+        extensions.insert(reservation);
     }
-    if let Some(reservation) = reservation {
-        request.extensions_mut().insert(reservation);
+    if output.is_some() {
+        extensions.insert(EventSizer(event_size::event_bytes));
     }
+
     // The call is infallible, because errors are returned as a gRPC status.
     let Ok(mut response) = calls.call(request).await;
     rewrite_size_error(response.headers_mut());
     if let Some(status) = Status::from_header_map(response.headers()).filter(|status| status.code() != Code::Ok) {
         return Err(status);
     }
+
     let mut reader = MessageReader::new(response.into_body(), &method);
     let mut first = None;
     if !method.is_server_streaming() {
@@ -126,6 +122,37 @@ async fn translate(
         }
         first = Some(Ok(part));
     }
+
     let parts = futures_util::stream::iter(first).chain(reader.into_parts());
-    Ok(json_response(Body::from_stream(parts.map_ok(|part| part.bytes))))
+    Ok(json_response(match output {
+        Some(output) if method.is_server_streaming() => {
+            let budget = calls.response_budget().clone();
+            Body::from_stream(chunks::one_chunk_per_line(parts.boxed(), output.clone(), budget))
+        }
+        _ => Body::from_stream(parts.map_ok(|part| part.bytes)),
+    }))
+}
+
+/// Converts an HTTP body to that of the gRPC call. Also returns its memory, if it was read as a whole.
+async fn read_requests(
+    calls: &ServiceRouter,
+    method: &MethodDescriptor,
+    head: &Parts,
+    body: Body,
+) -> Result<(Body, Option<RequestReservation>), Status> {
+    let budget = calls.request_budget();
+    let max_bytes = JSON_SIZE_FACTOR * budget.max_message_bytes();
+    let window = head.extensions.get().and_then(SharedWindow::take);
+
+    if !method.is_client_streaming() || body.size_hint().exact().is_some() {
+        let json = budget.read(body, window, max_bytes).await?;
+        return Ok((Body::from(frames(&json.bytes, method)?), json.into_reservation()));
+    }
+
+    let requests = request_stream::request_frames(body, window, method.clone(), budget.clone(), max_bytes);
+    let mut requests = requests.peekable();
+    if let Ok(Some(Err(status))) = timeout(FIRST_REQUEST_WAIT, Pin::new(&mut requests).peek()).await {
+        return Err(status.clone());
+    }
+    Ok((Body::from_stream(requests), None))
 }

@@ -11,7 +11,9 @@ use serde_json::json;
 use tonic::codegen::Body as _;
 use tonic::{Code, Status};
 
+use super::event_size::line_bytes;
 use super::json::{JsonEncoder, PART_BYTES};
+use crate::services::watch::EventSizer;
 
 /// The length of gRPC's message prefix: a compression flag and the message length.
 const PREFIX_LEN: usize = 5;
@@ -21,6 +23,8 @@ pub(super) struct JsonPart {
     pub(super) bytes: Bytes,
     pub(super) is_first: bool,
     pub(super) is_last: bool,
+    /// The size of the whole line, in its first part, if it is known.
+    pub(super) line_bytes: Option<usize>,
 }
 
 /// Reads a response only as fast as its JSON is sent, so the rest stays within the memory limits of its source.
@@ -61,14 +65,32 @@ impl MessageReader {
         status.filter(|status| status.code() != Code::Ok).map_or(Ok(false), Err)
     }
 
+    /// Receives until the buffer has `bytes`. Returns `false` if the call ends successfully before that.
+    async fn fill(&mut self, bytes: usize) -> Result<bool, Status> {
+        while self.buffer.len() < bytes {
+            if !self.receive().await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Returns the next part, the error that ended the call, or `None` after a successful end.
     pub(super) async fn next(&mut self) -> Result<Option<JsonPart>, Status> {
         let (is_first, mut json) = (self.unfinished.is_none(), Vec::new());
-        while is_first && self.buffer.len() < PREFIX_LEN {
-            if !self.receive().await? {
-                return Ok(None);
-            }
+        if is_first && !self.fill(PREFIX_LEN).await? {
+            return Ok(None);
         }
+
+        let mut event_bytes = None;
+        if is_first && self.buffer[0] == EventSizer::FLAG {
+            if !self.fill(1 + size_of::<u64>() + PREFIX_LEN).await? {
+                return Err(incomplete());
+            }
+            self.buffer.advance(1);
+            event_bytes = Some(self.buffer.get_u64() as usize);
+        }
+
         let mut encoder = self.unfinished.take().unwrap_or_else(|| {
             self.buffer.advance(1);
             JsonEncoder::new(self.kind.clone(), self.buffer.get_u32() as usize)
@@ -82,7 +104,7 @@ impl MessageReader {
                 break;
             }
             if !self.receive().await? {
-                return Err(Status::internal("synod: the response is incomplete"));
+                return Err(incomplete());
             }
         }
         let is_last = self.unfinished.is_none();
@@ -90,6 +112,7 @@ impl MessageReader {
             json.extend_from_slice(b"}\n");
         }
         Ok(Some(JsonPart {
+            line_bytes: event_bytes.and_then(|bytes| line_bytes(&json, bytes)),
             bytes: json.into(),
             is_first,
             is_last,
@@ -110,6 +133,10 @@ impl MessageReader {
     }
 }
 
+fn incomplete() -> Status {
+    Status::internal("synod: the response is incomplete")
+}
+
 pub(super) fn error_line(status: &Status) -> JsonPart {
     let http = super::response::http_status(status.code());
     let error = json!({
@@ -122,5 +149,6 @@ pub(super) fn error_line(status: &Status) -> JsonPart {
         bytes: format!("{}\n", json!({ "error": error })).into(),
         is_first: true,
         is_last: true,
+        line_bytes: None,
     }
 }

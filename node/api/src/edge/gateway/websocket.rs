@@ -1,10 +1,11 @@
-//! Watches over WebSocket at `/v3/watch`. Each message is one JSON document, in both directions.
+//! Streaming calls over WebSocket, such as `/v3/watch`. Each message is one JSON document, in both directions.
 //!
 //! A browser can neither stream messages in an HTTP request nor set the headers of a WebSocket. As in etcd's gateway,
 //! the token is therefore sent as a subprotocol: `Sec-WebSocket-Protocol: Bearer, TOKEN`.
 
 use std::convert::Infallible;
 use std::pin::pin;
+use std::time::Duration;
 
 use axum::Extension;
 use axum::body::Body;
@@ -18,7 +19,9 @@ use futures_util::{SinkExt, StreamExt};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
+use prost_reflect::MethodDescriptor;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
@@ -28,12 +31,11 @@ use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tonic::{Code, Status};
 
+use super::paths::grpc_method;
 use super::request::{frames, method, request};
 use super::stream::{JsonPart, MessageReader, error_line};
-use crate::context::ConnectionGuard;
+use crate::context::{ConnectionGuard, ConnectionInfo};
 use crate::edge::dispatch::ServiceRouter;
-
-pub(super) const WATCH: &str = "etcdserverpb.Watch/Watch";
 
 /// The maximum size of a client's message. The limit is low because a partially received message occupies memory before
 /// the client has been authenticated.
@@ -41,20 +43,26 @@ const MAX_MESSAGE_BYTES: usize = 64 << 10;
 /// The size of the read buffer. It is small because watch clients send little.
 const READ_BUFFER_BYTES: usize = 4 << 10;
 
+/// How long a call with a single request waits for it.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// axum's own socket cannot send a message in fragments, and would keep a copy of the largest one.
 type WebSocket = WebSocketStream<TokioIo<Upgraded>>;
 
-/// Upgrades a watch request to a WebSocket. All other calls must use `POST`.
+/// Upgrades the request for a streaming call to a WebSocket. All other calls must use `POST`.
 pub(super) async fn handle(
     State(calls): State<ServiceRouter>,
     Path(path): Path<String>,
     guard: Option<Extension<ConnectionGuard>>,
+    reached: Option<Extension<ConnectionInfo>>,
     mut headers: HeaderMap,
     connection: Option<Extension<OnUpgrade>>,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Response {
-    let key = headers.get(header::SEC_WEBSOCKET_KEY).filter(|_| path == "watch");
-    let (Some(key), Some(Extension(connection)), Ok(upgrade)) = (key, connection, upgrade) else {
+    let call = grpc_method(&path).unwrap_or_default();
+    let method = method(call).filter(MethodDescriptor::is_server_streaming);
+    let key = headers.get(header::SEC_WEBSOCKET_KEY);
+    let (Some(method), Some(key), Some(Extension(connection)), Ok(upgrade)) = (method, key, connection, upgrade) else {
         return (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "POST")]).into_response();
     };
     let upgrade = upgrade.protocols(["Bearer"]);
@@ -70,6 +78,11 @@ pub(super) async fn handle(
     if let Some(token) = token(&headers) {
         headers.insert(header::AUTHORIZATION, token);
     }
+    let mut request = request(call, &headers, Body::empty()).expect("the path is a valid constant");
+    if let Some(Extension(reached)) = reached {
+        request.extensions_mut().insert(reached);
+    }
+
     let config = WebSocketConfig::default()
         .max_message_size(Some(MAX_MESSAGE_BYTES))
         .max_frame_size(Some(MAX_MESSAGE_BYTES))
@@ -79,7 +92,7 @@ pub(super) async fn handle(
         // An error only means that the client has disconnected.
         let Ok(connection) = connection.await else { return };
         let mut socket = WebSocket::from_raw_socket(TokioIo::new(connection), Role::Server, Some(config)).await;
-        let _ = forward(&mut socket, &calls, &headers).await;
+        let _ = forward(&mut socket, &calls, &method, request).await;
         drop(guard);
     };
     match ClientConnection::current() {
@@ -98,16 +111,31 @@ fn token(headers: &HeaderMap) -> Option<HeaderValue> {
 }
 
 /// Forwards requests and responses until either side closes the connection.
-async fn forward(socket: &mut WebSocket, calls: &ServiceRouter, headers: &HeaderMap) -> Result<(), Error> {
-    let method = method(WATCH).expect("Watch is part of the API");
+async fn forward(
+    socket: &mut WebSocket,
+    calls: &ServiceRouter,
+    method: &MethodDescriptor,
+    mut request: http::Request<Body>,
+) -> Result<(), Error> {
     let (sender, receiver) = mpsc::channel::<Result<Bytes, Infallible>>(1);
-    let body = Body::from_stream(ReceiverStream::new(receiver));
-    let request = request(WATCH, headers, body).expect("the path is a valid constant");
+    *request.body_mut() = if method.is_client_streaming() {
+        Body::from_stream(ReceiverStream::new(receiver))
+    } else {
+        drop(receiver);
+        let Ok(Some(message)) = timeout(REQUEST_TIMEOUT, receive_request(socket)).await else {
+            return socket.send(Message::Close(None)).await;
+        };
+        match frames(&message, method) {
+            Ok(frames) => Body::from(frames),
+            Err(status) => return close_with_error(socket, &status).await,
+        }
+    };
+
     let Ok(response) = calls.call(request).await;
     if let Some(status) = Status::from_header_map(response.headers()).filter(|status| status.code() != Code::Ok) {
         return close_with_error(socket, &status).await;
     }
-    let mut parts = pin!(MessageReader::new(response.into_body(), &method).into_parts());
+    let mut parts = pin!(MessageReader::new(response.into_body(), method).into_parts());
     // No request is read within a fragmented response, because its error could not be sent there.
     let mut is_between_messages = true;
     // A client message that the gRPC call has not accepted yet. No further message is read from the socket until it has
@@ -123,7 +151,7 @@ async fn forward(socket: &mut WebSocket, calls: &ServiceRouter, headers: &Header
                 Some(Err(_)) | None => return socket.send(Message::Close(None)).await,
             },
             message = socket.next(), if pending.is_none() && is_between_messages => match message.transpose()? {
-                Some(message @ (Message::Text(_) | Message::Binary(_))) => match frames(&message.into_data(), &method) {
+                Some(message @ (Message::Text(_) | Message::Binary(_))) => match frames(&message.into_data(), method) {
                     Ok(frames) => pending = Some(frames),
                     Err(status) => return close_with_error(socket, &status).await,
                 },
@@ -140,6 +168,15 @@ async fn forward(socket: &mut WebSocket, calls: &ServiceRouter, headers: &Header
             permit = sender.reserve(), if pending.is_some() => if let (Ok(permit), Some(frames)) = (permit, pending.take()) {
                 permit.send(Ok(frames));
             },
+        }
+    }
+}
+
+/// Returns the client's next text or binary message, or `None` if it has disconnected.
+async fn receive_request(socket: &mut WebSocket) -> Option<Bytes> {
+    loop {
+        if let message @ (Message::Text(_) | Message::Binary(_)) = socket.next().await?.ok()? {
+            return Some(message.into_data());
         }
     }
 }

@@ -1,0 +1,200 @@
+//! Reads the requests of a watch or of keep-alives from an HTTP body that stays open.
+
+use std::sync::Arc;
+
+use axum::body::{Body, BodyDataStream};
+use bytes::{Buf, Bytes, BytesMut};
+use futures_util::stream::{BoxStream, StreamExt, try_unfold};
+use prost_reflect::MethodDescriptor;
+use tonic::Status;
+
+use super::request::frames;
+use crate::edge::request_budget::{BODY_START_BYTES, RequestBudget, larger_than_max, unreadable};
+use crate::edge::stream_window::StreamWindow;
+
+/// Returns a gRPC frame for each JSON document in `body` as soon as it is complete. A document has at most `max_bytes`.
+pub(super) fn request_frames(
+    body: Body,
+    window: Option<StreamWindow>,
+    method: MethodDescriptor,
+    budget: Arc<RequestBudget>,
+    max_bytes: usize,
+) -> BoxStream<'static, Result<Bytes, Status>> {
+    let reader = RequestReader {
+        chunks: body.into_data_stream(),
+        window,
+        method,
+        budget,
+        max_bytes,
+        documents: DocumentSplitter::default(),
+    };
+    let requests = try_unfold(reader, |mut reader| async move {
+        Ok(reader.next().await?.map(|frame| (frame, reader)))
+    });
+    requests.boxed()
+}
+
+struct RequestReader {
+    chunks: BodyDataStream,
+    /// The stream's window, until the first document is admitted.
+    window: Option<StreamWindow>,
+    method: MethodDescriptor,
+    budget: Arc<RequestBudget>,
+    max_bytes: usize,
+    documents: DocumentSplitter,
+}
+
+impl RequestReader {
+    /// The client may pause between documents. One that has begun needs memory, and must arrive within a timeout.
+    async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        while self.documents.is_empty() {
+            if !self.receive().await? {
+                return Ok(None);
+            }
+        }
+
+        let mut document = self.documents.pop();
+        let budget = self.budget.clone();
+        for bytes in [BODY_START_BYTES, self.max_bytes] {
+            if document.is_none() {
+                let _memory = budget.reserve(bytes).await?;
+                document = budget.within_timeout(self.receive_document(bytes)).await??;
+            }
+        }
+
+        let document = document.ok_or_else(|| larger_than_max(self.documents.buffer.len(), self.max_bytes))?;
+        self.open_window();
+        frames(&document, &self.method).map(Some)
+    }
+
+    /// Returns the current document, or `None` if it exceeds `max_bytes`.
+    async fn receive_document(&mut self, max_bytes: usize) -> Result<Option<Bytes>, Status> {
+        if max_bytes > BODY_START_BYTES {
+            self.open_window();
+        }
+
+        while self.documents.buffer.len() <= max_bytes {
+            if !self.receive().await? {
+                return Err(Status::invalid_argument("the request ends within a JSON object"));
+            }
+            if let Some(document) = self.documents.pop() {
+                return Ok(Some(document));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns `false` at the end of the body.
+    async fn receive(&mut self) -> Result<bool, Status> {
+        let Some(chunk) = self.chunks.next().await else {
+            return Ok(false);
+        };
+        self.documents.push(&chunk.map_err(unreadable)?);
+        Ok(true)
+    }
+
+    fn open_window(&mut self) {
+        if let Some(window) = self.window.take() {
+            window.open();
+        }
+    }
+}
+
+/// Finds the ends of JSON objects, and looks at each byte only once. The parser rejects anything else.
+#[derive(Default)]
+struct DocumentSplitter {
+    /// Begins with the first byte of a document.
+    buffer: BytesMut,
+    scanned: usize,
+    depth: usize,
+    is_in_string: bool,
+    is_escaped: bool,
+}
+
+impl DocumentSplitter {
+    fn is_empty(&self) -> bool {
+        self.buffer.is_empty()
+    }
+
+    fn push(&mut self, bytes: &[u8]) {
+        self.buffer.extend_from_slice(bytes);
+        self.skip_white_space();
+    }
+
+    fn skip_white_space(&mut self) {
+        let spaces = self.buffer.len() - self.buffer.trim_ascii_start().len();
+        self.buffer.advance(spaces);
+        if self.buffer.is_empty() {
+            // Frees the allocation.
+            self.buffer = BytesMut::new();
+        }
+    }
+
+    /// Removes the first document, if it is complete.
+    fn pop(&mut self) -> Option<Bytes> {
+        loop {
+            match (*self.buffer.get(self.scanned)?, self.is_in_string) {
+                _ if self.is_escaped => self.is_escaped = false,
+                (b'\\', true) => self.is_escaped = true,
+                (b'"', _) => self.is_in_string = !self.is_in_string,
+                (b'{', false) => self.depth += 1,
+                (b'}', false) => self.depth = self.depth.saturating_sub(1),
+                _ => {}
+            }
+            self.scanned += 1;
+
+            if self.depth == 0 {
+                let document = self.buffer.split_to(std::mem::take(&mut self.scanned));
+                self.skip_white_space();
+                return Some(document.freeze());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::stream::{iter, pending};
+    use tonic::Code;
+
+    use super::super::request::method;
+    use super::*;
+    use crate::request_memory::RequestMemory;
+
+    #[test]
+    fn documents_are_split_however_they_arrive() {
+        let documents = ["{}", r#"{"a":{"b":"}\"{\\"},"c":[{}]}"#, "{ \"d\"\n:1}"];
+        let text = format!(" {}{}\r\n {}\n", documents[0], documents[1], documents[2]);
+        for size in 1..=text.len() {
+            let mut splitter = DocumentSplitter::default();
+            let mut found = Vec::new();
+            for chunk in text.as_bytes().chunks(size) {
+                splitter.push(chunk);
+                found.extend(std::iter::from_fn(|| splitter.pop()));
+            }
+            assert_eq!(found, documents, "in chunks of {size}");
+            assert!(splitter.is_empty());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_document_is_limited_in_size_and_in_time() {
+        let padding = |bytes| " ".repeat(bytes);
+        for (rest, expected) in [
+            (vec![padding(90_000), "}".to_owned()], Code::Ok),
+            (vec![padding(110_000), "}".to_owned()], Code::ResourceExhausted),
+            (vec![padding(10)], Code::DeadlineExceeded),
+            (vec!["nonsense}".to_owned()], Code::InvalidArgument),
+        ] {
+            let chunks = iter(["{}{".to_owned()]).chain(iter(rest)).chain(pending());
+            let body = Body::from_stream(chunks.map(Ok::<_, Status>));
+            let watch = method("etcdserverpb.Watch/Watch").unwrap();
+            let budget = RequestBudget::new(RequestMemory::without_budget(), usize::MAX);
+            let mut requests = request_frames(body, None, watch, budget, 100_000);
+
+            requests.next().await.unwrap().unwrap();
+            let second = requests.next().await.unwrap();
+            assert_eq!(second.map_or_else(|status| status.code(), |_| Code::Ok), expected);
+        }
+    }
+}
