@@ -169,7 +169,7 @@ async fn reads_and_logins_wait_for_recovery_after_a_power_failure() {
         password: "secret".to_owned(),
     };
     let comes_back = async |port| {
-        // Send more logins than the login queue can hold.
+        // These logins wait for the leader, and then enter the login queue together.
         let logins = first_final_result(async || {
             let auth = AuthClient::new(local_channel(port));
             try_join_all((0..100).map(async |_| auth.clone().authenticate(require_leader(login())).await)).await
