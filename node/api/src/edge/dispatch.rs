@@ -26,10 +26,8 @@ use crate::Api;
 use crate::headers::find_header;
 use crate::reads::budget::ResponseBudget;
 use crate::reads::range_encoder;
-use crate::services::admission::DelayedMarker;
 use crate::services::auth::{AuthGuard, has_token};
 use crate::services::client_url::RequestHost;
-use crate::services::open_stream::{headers_need_leader, needs_leader};
 use crate::services::sampling::SampledKv;
 
 /// How far tonic's message limit exceeds the maximum request size. With this margin, a request that is slightly too
@@ -144,15 +142,16 @@ impl ServiceRouter {
     where
         B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
     {
-        let needs_leader = headers_need_leader(request.headers());
-        let Some(held) = self.api.admission_delay(request.uri().path(), needs_leader) else {
+        let Some(held) = self.api.admission_delay(request.uri().path(), request.headers()) else {
             return self.call_now(request);
         };
-        request.extensions_mut().insert(DelayedMarker);
         let this = self.clone();
         Box::pin(async move {
             match held.await {
-                Ok(()) => this.call_now(request).await,
+                Ok(delay) => {
+                    request.extensions_mut().insert(delay);
+                    this.call_now(request).await
+                }
                 Err(status) => Ok(status.into_http()),
             }
         })
@@ -186,17 +185,20 @@ impl ServiceRouter {
     }
 
     /// Handles a KV call whose message the fast path has already decoded.
-    pub(crate) fn call_kv(&self, request: Request<Message>) -> KvReplyFuture {
+    pub(crate) fn call_kv(&self, mut request: Request<Message>) -> KvReplyFuture {
         let Some(held) = self
             .api
-            .admission_delay(request.get_ref().path(), needs_leader(request.metadata()))
+            .admission_delay(request.get_ref().path(), request.metadata().as_ref())
         else {
             return self.call_kv_now(request);
         };
         let this = self.clone();
         Box::pin(async move {
             match held.await {
-                Ok(()) => this.call_kv_now(request).await,
+                Ok(delay) => {
+                    request.extensions_mut().insert(delay);
+                    this.call_kv_now(request).await
+                }
                 Err(status) => KvReply::from_error(status, request.get_ref().is_write()),
             }
         })

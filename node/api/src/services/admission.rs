@@ -23,15 +23,19 @@
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use http::HeaderMap;
 use status::{NodeStatus, OutOfService};
 use storage::machine::KvError;
 use tokio::time::timeout;
 use tonic::Status;
+use tonic::metadata::MetadataMap;
 
+use super::open_stream::headers_need_leader;
 use super::recent_clients::RecentClients;
 use super::redirect::{LogAccess, RedirectReason, is_starting};
 use super::watch::STREAM_CHECK_INTERVAL;
 use crate::context::stopped;
+use crate::deadline::request_timeout;
 use crate::error::{from_kv_error, redirect, state_unavailable};
 use crate::{Api, LeaderContact};
 
@@ -67,9 +71,10 @@ const LEADER_STREAM_PATHS: [&str; 3] = [
     "/v3electionpb.Election/Observe",
 ];
 
-/// A request extension that marks a request as having been delayed here.
-#[derive(Clone)]
-pub(crate) struct DelayedMarker;
+/// A request extension with the part of the request's timeout that it has spent here. X3: a write must not be proposed
+/// after its deadline.
+#[derive(Copy, Clone)]
+pub(crate) struct AdmissionDelay(pub(crate) Duration);
 
 /// Returns whether the call with this path is redirected, whatever this replica knows of the others.
 fn redirects(reason: OutOfService<'_>, path: &str) -> bool {
@@ -118,9 +123,10 @@ impl Api {
     pub(crate) fn admission_delay(
         &self,
         path: &str,
-        needs_leader: bool,
-    ) -> Option<impl Future<Output = Result<(), Status>> + Send + use<>> {
+        headers: &HeaderMap,
+    ) -> Option<impl Future<Output = Result<AdmissionDelay, Status>> + Send + use<>> {
         let status = self.status();
+        let needs_leader = headers_need_leader(headers);
         let lacks_leader = (needs_leader || path == LOGIN_PATH) && !status.has_healthy_leader();
         let needs_open = path != STATUS_PATH;
         let redirected = self.find_redirect(&status, path);
@@ -134,12 +140,14 @@ impl Api {
         }
 
         let (api, is_long_lived) = (self.clone(), path == LOGIN_PATH || LEADER_STREAM_PATHS.contains(&path));
+        let limit = request_timeout(&MetadataMap::from_headers(headers.clone()), self.inner.default_timeout);
+        let may_write = needs_log(path) && !is_long_lived;
+        let arrived = Instant::now();
         Some(async move {
             if let Some(error) = redirected {
                 return Err(error);
             }
 
-            let limit = api.inner.default_timeout;
             let ready = async {
                 if lacks_leader {
                     let since = if is_long_lived {
@@ -173,10 +181,18 @@ impl Api {
             };
             tokio::select! {
                 biased;
-                ready = ready => ready,
-                Err(error) = api.wait_or_redirect(LogAccess::Read, limit), if awaits_state => Err(error),
-                () = stopped(api.inner.leases.stopping.clone()) => Err(redirect("synod: this member is stopping")),
+                ready = ready => ready?,
+                Err(error) = api.wait_or_redirect(LogAccess::Read, limit), if awaits_state => return Err(error),
+                () = stopped(api.inner.leases.stopping.clone()) => {
+                    return Err(redirect("synod: this member is stopping"));
+                }
             }
+
+            Ok(AdmissionDelay(if may_write {
+                arrived.elapsed()
+            } else {
+                Duration::ZERO
+            }))
         })
     }
 

@@ -16,7 +16,7 @@ use storage::machine::{Compact, OpResult, validate_range, validate_txn};
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
-use super::admission::check_not_excluded;
+use super::admission::{AdmissionDelay, check_not_excluded};
 use super::convert;
 use super::open_stream::needs_leader;
 use super::range_stream::RangeChunkStream;
@@ -205,7 +205,11 @@ impl Api {
     /// revoked, or if the client requires a leader and there is no leader with a quorum.
     pub(crate) fn admit<T>(&self, request: Request<T>) -> Result<(Duration, T), Status> {
         let metadata: &MetadataMap = request.metadata();
-        let timeout = deadline::request_timeout(metadata, self.inner.default_timeout);
+        let mut timeout = deadline::request_timeout(metadata, self.inner.default_timeout);
+        if let Some(AdmissionDelay(delay)) = request.extensions().get() {
+            timeout = timeout.saturating_sub(*delay);
+        }
+
         check_not_excluded(&self.status())?;
         if needs_leader(metadata) && !self.status().has_healthy_leader() {
             return Err(Status::unavailable("etcdserver: no leader"));

@@ -65,7 +65,9 @@ impl RedirectReason {
 
     /// Returns the reason for a replica that has not caught up, if another node can serve.
     fn while_behind(status: &NodeStatus) -> Option<RedirectReason> {
-        if !status.has_healthy_leader() || !status.has_serving_peer() {
+        // Peers do not report how much they have applied, so all may be behind. The leader therefore never redirects.
+        let follows_leader = status.has_healthy_leader() && status.leader != Some(status.node);
+        if !follows_leader || !status.has_serving_peer() {
             None
         } else if status.state_incomplete {
             Some(RedirectReason::NoState)
@@ -210,6 +212,16 @@ mod tests {
             status.abstaining.insert(2, Abstention::DiskFull);
             assert_eq!(find_reasons(&status), [None, None], "the peer is full");
         }
+    }
+
+    #[test]
+    fn a_lagging_leader_lets_its_calls_wait() {
+        let leader = NodeStatus {
+            leader: Some(1),
+            known_chosen: 101,
+            ..follower()
+        };
+        assert_eq!(find_reasons(&leader), [None, None]);
     }
 
     #[test]
