@@ -7,6 +7,7 @@ use base::random::Random;
 
 use crate::faulty_disk::FaultyDisk;
 use crate::keyspaces::put_with_retry;
+use crate::out_of_service::next_endpoint::assert_redirected;
 use crate::support::admin::move_leader;
 use crate::support::writer::{Writers, assert_all_present};
 use crate::support::{Cluster, etcdctl, grpc, put};
@@ -172,11 +173,9 @@ async fn full_disk_raises_an_alarm_that_clears_automatically() {
     await_page(&cluster, 0, "/readyz", "alarm NOSPACE", true).await;
     await_page(&cluster, 0, "/metrics", "synod_alarm{alarm=\"NOSPACE\"} 1", true).await;
     await_page(&cluster, 0, "/v1/status", "\"enough\":false", true).await;
-    let refused = (
-        tonic::Code::ResourceExhausted,
-        "etcdserver: mvcc: database space exceeded".to_owned(),
-    );
-    assert_eq!(put_through(&cluster, 0, "full").await, Err(refused));
+    let mut client = cluster.members[0].client().await.expect("the node answers");
+    let refused = client.put(put("full", "x")).await.expect_err("the disk is full");
+    assert_redirected(&refused, "the disk of this node is full");
     let endpoint = cluster.members[0].endpoint();
     let channel = grpc::channel(&endpoint);
     let mut maintenance = MaintenanceClient::new(channel);

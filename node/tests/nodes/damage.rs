@@ -115,6 +115,7 @@ async fn client_read_of_a_corrupt_block_fails_and_the_node_fetches_a_snapshot() 
             Ok(answer) => panic!("{} keys were read from a corrupt disk", answer.into_inner().kvs.len()),
             // The node has not replayed its journal yet. Any other error means that this read found the corruption.
             Err(status) if status.message().contains("no state to read") => {}
+            Err(status) if status.metadata().contains_key("synod-reason") => {}
             Err(status) => {
                 println!("{}", status.message());
                 break;

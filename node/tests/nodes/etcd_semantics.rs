@@ -39,7 +39,7 @@ mod ranges;
 #[path = "semantics/requests.rs"]
 mod requests;
 #[path = "semantics/standalone.rs"]
-mod standalone;
+pub(crate) mod standalone;
 #[path = "semantics/steps.rs"]
 mod steps;
 #[path = "semantics/streams.rs"]

@@ -17,7 +17,7 @@ use crate::support::{Cluster, Member, put};
 const LEASE: i64 = 7;
 
 /// Settings with which journals are trimmed early, and a snapshot transfer takes most of a minute.
-const SLOW_SNAPSHOTS: &str =
+pub(crate) const SLOW_SNAPSHOTS: &str =
     "[limits]\nmax_log_bytes = \"1MiB\"\nkeep_slots = 0\n\n[catch_up]\nmax_bytes_per_second = \"1MiB\"\n";
 
 /// Renews the lease without credentials, and returns its time to live.

@@ -1,5 +1,7 @@
 //! A replica that cannot serve fails all its probes, and sends its clients to other nodes.
 
+pub(crate) mod next_endpoint;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

@@ -18,6 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 
 use crate::history::RecordingClients;
+use crate::out_of_service::next_endpoint::assert_redirected;
 use crate::support::admin::{issue_certificate, move_leader, run_ok, synod};
 use crate::support::writer::{Writers, assert_all_present};
 use crate::support::{Cluster, Member, TIMEOUT, put};
@@ -246,19 +247,16 @@ async fn assert_rejects_clients(member: &Member) {
     let ready = member.get("/readyz?verbose").await.expect("it answers");
     assert!(ready.contains("[-]member failed"), "{ready}");
     let mut client = member.client().await.expect("it answers");
-    let written = client.put(put("k", "x")).await.map(|_| ());
+    let written = client.put(put("k", "x")).await;
+    assert_redirected(&written.expect_err("it is no member"), "this node was removed");
     let read = client.range(RangeRequest {
         key: "k".into(),
         serializable: true,
         ..RangeRequest::default()
     });
-    for told in [written, read.await.map(|_| ())] {
-        let status = told.expect_err("it is no member");
-        assert_eq!(
-            (status.code(), status.message()),
-            (Code::Unavailable, "etcdserver: server stopped")
-        );
-    }
+    let error = read.await.expect_err("it is no member");
+    assert_eq!(error.code(), Code::Unavailable);
+    assert!(error.message().contains("this node was removed"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -34,6 +34,8 @@ pub(crate) struct StandaloneNode {
     pub(crate) endpoint: String,
     /// Blocks reads of ranges that begin with [`BLOCKING_PREFIX`].
     pub(crate) gate: Arc<ReadGate>,
+    /// The time that the last proposal had left until its deadline.
+    pub(crate) proposal_timeout: watch::Receiver<Duration>,
     remote_commands: RemoteCommands,
     stop: watch::Sender<bool>,
     server: JoinHandle<()>,
@@ -104,7 +106,8 @@ impl StandaloneNode {
             keeper: keeper.clone(),
             remote_commands: remote_commands.clone(),
         };
-        tokio::spawn(serve(inbox, log, keeper.clone(), clock));
+        let (timeouts, proposal_timeout) = watch::channel(Duration::ZERO);
+        tokio::spawn(serve(inbox, log, keeper.clone(), clock, timeouts));
         tokio::spawn(leases::expire(
             keeper.clone(),
             requests.clone(),
@@ -136,6 +139,7 @@ impl StandaloneNode {
         StandaloneNode {
             endpoint,
             gate,
+            proposal_timeout,
             remote_commands,
             stop,
             server,
@@ -221,11 +225,18 @@ impl InstantLog {
     }
 }
 
-async fn serve(mut inbox: RequestInbox, mut log: InstantLog, keeper: Arc<LeaseTable>, clock: Clock) {
+async fn serve(
+    mut inbox: RequestInbox,
+    mut log: InstantLog,
+    keeper: Arc<LeaseTable>,
+    clock: Clock,
+    timeouts: watch::Sender<Duration>,
+) {
     log.machine.defer_reads(inbox.waiters.clone());
     while let Some(input) = inbox.inputs.recv().await {
         match input {
-            Input::Propose { id, payload, .. } => {
+            Input::Propose { id, payload, deadline } => {
+                timeouts.send_replace(deadline.since(clock.now()));
                 log.catch_up();
                 if let Some(applied) = log.choose(1, id.0, payload) {
                     inbox.waiters.applied(id, applied);
