@@ -12,7 +12,9 @@ use futures_util::future::FutureExt;
 use prost::Message;
 use proto::etcdserverpb::RangeResponse;
 use storage::machine::{KeyValueRef, Page, Range, StillWanted};
+use tokio::sync::watch;
 use tonic::Status;
+use tracing::warn;
 
 use super::budget::{ClientBudget, RepeatedRead, UnsentResponse};
 use super::chunks::{ChunkWriter, key_value_lengths};
@@ -98,6 +100,8 @@ struct PiecewiseResponse {
     front: Bytes,
     back: Bytes,
     pieces: Vec<PieceSize>,
+    /// Delays [`Api::range_streams_finished`].
+    _active: watch::Receiver<()>,
 }
 
 impl Api {
@@ -108,6 +112,7 @@ impl Api {
         mut range: Range,
         until: Option<Instant>,
     ) -> Result<Arc<UnsentResponse>, Status> {
+        let active = self.inner.range_streams.subscribe();
         let measured = range.clone();
         let measure = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
             let mut sizes = PieceSizes::default();
@@ -142,6 +147,7 @@ impl Api {
             front: front.into(),
             back: back.encode_to_vec().into(),
             pieces: sizes.pieces,
+            _active: active,
         });
         response.read_piece(0, first_key).await
     }
@@ -199,6 +205,11 @@ impl PiecewiseResponse {
 
     fn reader(self: &Arc<Self>, index: usize, key: Bytes) -> RepeatedRead {
         let response = self.clone();
-        Box::new(move || response.clone().read_piece(index, key.clone()).map(Result::ok).boxed())
+        // The message has begun, so the client sees only a reset of its stream.
+        let log = |status: &Status| warn!(error = status.message(), "failed to finish sending a large range");
+        Box::new(move || {
+            let piece = response.clone().read_piece(index, key.clone());
+            piece.map(move |piece| piece.inspect_err(log).ok()).boxed()
+        })
     }
 }

@@ -133,6 +133,7 @@ impl Kv for EchoKv {
 #[derive(Clone)]
 pub(super) struct CountingService {
     pub(super) echo: Arc<EchoKv>,
+    pub(super) are_files_scarce: bool,
     pub(super) fast: Arc<AtomicUsize>,
     pub(super) slow: Arc<AtomicUsize>,
     windows: WindowUpdates,
@@ -144,6 +145,7 @@ impl CountingService {
         let budget = ResponseBudget::unlimited(gauge);
         let gate = watch::Sender::new(true);
         CountingService {
+            are_files_scarce: false,
             echo: Arc::new(EchoKv {
                 budget,
                 puts_enabled: gate,
@@ -183,6 +185,10 @@ impl KvService for CountingService {
 impl FastPathService for CountingService {
     fn window_updates(&self) -> &WindowUpdates {
         &self.windows
+    }
+
+    fn are_files_scarce(&self) -> bool {
+        self.are_files_scarce
     }
 }
 

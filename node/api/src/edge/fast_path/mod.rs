@@ -47,7 +47,7 @@ use futures_util::future::{AbortHandle, Abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use h2::Reason;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use super::connection::{HyperConnection, HyperService, STREAM_WINDOW};
 use super::stream_window::{INITIAL_WINDOW, WindowUpdates};
@@ -62,7 +62,7 @@ const MIN_READ_BYTES: usize = 4 << 10;
 const MAX_READ_BYTES: usize = 64 << 10;
 /// Reading from the client pauses while hyper has this many unread bytes.
 const MAX_HYPER_BACKLOG_BYTES: usize = 256 << 10;
-/// How long a client may pause once its connection is being closed.
+/// How long a client may pause once its connection is being closed, or while file descriptors are scarce.
 const STALL_TIMEOUT: Duration = Duration::from_secs(50);
 
 pub(crate) type ConnectionError = Box<dyn Error + Send + Sync>;
@@ -71,6 +71,11 @@ pub(crate) type ConnectionError = Box<dyn Error + Send + Sync>;
 pub(crate) trait FastPathService: KvService + HyperService + Clone + Unpin + Send + 'static {
     /// Returns the streams whose [windows](super::stream_window) the service has opened.
     fn window_updates(&self) -> &WindowUpdates;
+
+    /// Returns whether the node needs the file descriptors of clients that pause.
+    fn are_files_scarce(&self) -> bool {
+        resources::limits::are_files_scarce()
+    }
 }
 
 /// A client's HTTP/2 connection. The fast path serves ordinary KV calls, and forwards everything else to hyper.
@@ -94,11 +99,20 @@ pub(crate) struct FastPathConnection<S, C> {
     hyper_result: Option<Result<(), ConnectionError>>,
     /// Whether the client has closed its side of the connection.
     client_closed: bool,
-    /// Whether a graceful shutdown has begun.
-    is_stopping: Arc<AtomicBool>,
-    /// The stall timer. It starts when the connection begins to close, and is reset whenever the client reads or sends.
+    /// Set while file descriptors are scarce, and once a graceful shutdown has begun.
+    limits_pauses: Arc<AtomicBool>,
+    /// The stall timer. It runs while pauses are limited, and is reset whenever the client reads or sends.
     stall_timer: Option<Pin<Box<Sleep>>>,
     made_progress: bool,
+}
+
+/// Keeps `limits_pauses` up to date, and resolves with `stop`. Requests then need not maintain a timer in normal times.
+async fn limit_pauses(service: impl FastPathService, limits_pauses: Arc<AtomicBool>, stop: impl Future<Output = ()>) {
+    let mut stop = pin!(stop);
+    while timeout(STALL_TIMEOUT, &mut stop).await.is_err() {
+        limits_pauses.store(service.are_files_scarce(), Ordering::Relaxed);
+    }
+    limits_pauses.store(true, Ordering::Relaxed);
 }
 
 /// A future that the connection polls: a fast-path call, or hyper's connection.
@@ -147,12 +161,8 @@ where
         let hyper_requests = Arc::new(AtomicUsize::new(0));
         let connection = HyperConnection::new(far, service.clone(), hyper_requests.clone());
 
-        let is_stopping = Arc::new(AtomicBool::new(false));
-        let stopping = is_stopping.clone();
-        let stop = async move {
-            stop.await;
-            stopping.store(true, Ordering::Relaxed);
-        };
+        let limits_pauses = Arc::new(AtomicBool::new(false));
+        let stop = limit_pauses(service.clone(), limits_pauses.clone(), stop);
 
         let tasks = FuturesUnordered::new();
         tasks.push(ConnectionTask::Hyper(Box::pin(connection.serve(stop))));
@@ -170,7 +180,7 @@ where
             fast_path_first: true,
             hyper_result: None,
             client_closed: false,
-            is_stopping,
+            limits_pauses,
             stall_timer: None,
             made_progress: false,
         }
@@ -377,8 +387,8 @@ where
         if let Poll::Ready(hyper_result) = this.poll_connection(cx) {
             return Poll::Ready(hyper_result);
         }
-        let is_closing = this.hyper_result.is_some() || this.is_stopping.load(Ordering::Relaxed);
-        if is_closing && this.is_stalled(cx) {
+        let limits_pauses = this.hyper_result.is_some() || this.limits_pauses.load(Ordering::Relaxed);
+        if limits_pauses && this.is_stalled(cx) {
             return Poll::Ready(Err(io::Error::from(io::ErrorKind::TimedOut).into()));
         }
         // Free the buffers of an idle connection.

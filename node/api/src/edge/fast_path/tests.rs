@@ -444,6 +444,25 @@ async fn a_client_that_pauses_keeps_its_connection_but_does_not_delay_a_shutdown
     assert!(tokio::time::timeout(PAUSE, server).await.is_ok());
 }
 
+#[tokio::test(start_paused = true)]
+async fn scarce_files_close_only_the_connection_of_a_client_that_pauses() {
+    let mut service = CountingService::new();
+    service.are_files_scarce = true;
+    let (mut raw, _stop) = RawClient::connect(&service, true, PREFACE).await;
+
+    for _ in 0..10 {
+        let (_, ping) = raw.next_of_kind(frame::PING).await.expect("an open connection");
+        let mut answer = BytesMut::new();
+        frame::write(frame::PING, frame::ACK, 0, &ping, &mut answer);
+        raw.0.write_all(&answer).await.expect("the write succeeds");
+    }
+
+    let closed = tokio::time::timeout(Duration::from_secs(600), raw.0.read_to_end(&mut Vec::new()))
+        .await
+        .is_ok();
+    assert!(closed);
+}
+
 #[tokio::test]
 async fn a_rejected_client_with_an_invalid_authority_gets_a_status_and_goaway() {
     // `Compact` is not served by the fast path. Writes carry the reason in a separate header.

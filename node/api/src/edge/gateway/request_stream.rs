@@ -12,7 +12,10 @@ use super::request::frames;
 use crate::edge::request_budget::{BODY_START_BYTES, RequestBudget, larger_than_max, unreadable};
 use crate::edge::stream_window::StreamWindow;
 
-/// Returns a gRPC frame for each JSON document in `body` as soon as it is complete. A document has at most `max_bytes`.
+/// Returns a gRPC frame for each JSON document in `body` as soon as it is complete.
+///
+/// Only the first document may reserve `max_bytes`. A client that stops reading responses suspends this stream and its
+/// timeout, so a later one could keep that memory indefinitely.
 pub(super) fn request_frames(
     body: Body,
     window: Option<StreamWindow>,
@@ -64,6 +67,7 @@ impl RequestReader {
 
         let document = document.ok_or_else(|| larger_than_max(self.documents.buffer.len(), self.max_bytes))?;
         self.open_window();
+        self.max_bytes = BODY_START_BYTES;
         frames(&document, &self.method).map(Some)
     }
 
@@ -145,6 +149,10 @@ impl DocumentSplitter {
 
             if self.depth == 0 {
                 let document = self.buffer.split_to(std::mem::take(&mut self.scanned));
+                if document.len() > BODY_START_BYTES {
+                    // The rest would otherwise keep the document's allocation.
+                    self.buffer = BytesMut::from(&self.buffer[..]);
+                }
                 self.skip_white_space();
                 return Some(document.freeze());
             }
@@ -180,21 +188,25 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_document_is_limited_in_size_and_in_time() {
         let padding = |bytes| " ".repeat(bytes);
-        for (rest, expected) in [
-            (vec![padding(90_000), "}".to_owned()], Code::Ok),
-            (vec![padding(110_000), "}".to_owned()], Code::ResourceExhausted),
-            (vec![padding(10)], Code::DeadlineExceeded),
-            (vec!["nonsense}".to_owned()], Code::InvalidArgument),
+        for (start, middle, end, expected) in [
+            ("{", padding(90_000), "}", Code::Ok),
+            ("{", padding(110_000), "}", Code::ResourceExhausted),
+            ("{}{", padding(30_000), "}", Code::Ok),
+            ("{}{", padding(40_000), "}", Code::ResourceExhausted),
+            ("{", padding(10), " ", Code::DeadlineExceeded),
+            ("{", "nonsense".to_owned(), "}", Code::InvalidArgument),
         ] {
-            let chunks = iter(["{}{".to_owned()]).chain(iter(rest)).chain(pending());
+            let chunks = iter([start.to_owned(), middle, end.to_owned()]).chain(pending());
             let body = Body::from_stream(chunks.map(Ok::<_, Status>));
             let watch = method("etcdserverpb.Watch/Watch").unwrap();
             let budget = RequestBudget::new(RequestMemory::without_budget(), usize::MAX);
             let mut requests = request_frames(body, None, watch, budget, 100_000);
 
-            requests.next().await.unwrap().unwrap();
-            let second = requests.next().await.unwrap();
-            assert_eq!(second.map_or_else(|status| status.code(), |_| Code::Ok), expected);
+            if start == "{}{" {
+                requests.next().await.unwrap().unwrap();
+            }
+            let last = requests.next().await.unwrap();
+            assert_eq!(last.map_or_else(|status| status.code(), |_| Code::Ok), expected);
         }
     }
 }
