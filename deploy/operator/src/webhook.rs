@@ -48,18 +48,19 @@ const PERMIT_SECONDS: u32 = 60;
 /// so cert-manager is not needed.
 pub(crate) async fn serve(operator: &Arc<Operator>, configuration: &str) -> Result<()> {
     let host = format!("synod-operator.{}.svc", operator.client.default_namespace());
-    let generated = rcgen::generate_simple_self_signed([host])?;
-    let key = PrivateKeyDer::Pkcs8(generated.signing_key.serialize_der().into());
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let certificate = rcgen::CertificateParams::new([host])?.self_signed(&key)?;
+    let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
     let tls = rustls::ServerConfig::builder_with_provider(crypto_provider());
     let tls = tls.with_safe_default_protocol_versions()?.with_no_client_auth();
-    let acceptor = TlsAcceptor::from(Arc::new(tls.with_single_cert(vec![generated.cert.der().clone()], key)?));
+    let acceptor = TlsAcceptor::from(Arc::new(tls.with_single_cert(vec![certificate.der().clone()], key)?));
     let listener = match TcpListener::bind((Ipv6Addr::UNSPECIFIED, PORT)).await {
         Ok(listener) => listener,
         Err(_) => TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT))
             .await
             .context("cannot listen on the webhook's port")?,
     };
-    let certificate = generated.cert.pem();
+    let certificate = certificate.pem();
     tokio::select! {
         () = repeat("webhook", async || publish_certificate(operator, configuration, &certificate).await) => Ok(()),
         ended = accept(operator, &listener, &acceptor) => ended,

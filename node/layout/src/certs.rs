@@ -12,7 +12,7 @@ use base::failure::with_causes;
 use quorum::NodeId;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, SanType,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
 };
 use rustls_pki_types::{CertificateDer, DnsName};
 use transport::{Identity, identity, pem};
@@ -168,7 +168,7 @@ impl CertificateAuthority {
     /// Creates a CA that is valid for `days` days.
     pub fn create(cluster: &str, days: u32) -> Result<Self, CertsError> {
         identity::check_label("cluster name", cluster).map_err(|error| CertsError::InvalidName(error.to_string()))?;
-        let key = KeyPair::generate()?;
+        let key = generate_key()?;
         let certificate = ca_params(cluster, days).self_signed(&key)?;
         Ok(Self {
             cluster: cluster.to_owned(),
@@ -388,13 +388,18 @@ impl CertificateAuthority {
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate()?;
+        let key = generate_key()?;
         let certificate = params.signed_by(&key, &self.issuer()?)?.pem();
         Ok(IssuedCertificate {
             certificate,
             key: key.serialize_pem(),
         })
     }
+}
+
+/// Generates a P-256 key. ring has assembly code for that curve, but not for rcgen's default, P-384.
+fn generate_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
 fn ca_params(cluster: &str, days: u32) -> CertificateParams {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::support::{TIMEOUT, etcdctl_with_retry, free_port, synod_command};
+use crate::support::{TIMEOUT, clean_command, etcdctl_with_retry, free_port, synod_binary};
 
 /// A `synod` process, which is killed when this is dropped.
 pub(crate) struct Process {
@@ -21,9 +21,14 @@ pub(crate) struct Process {
 
 impl Process {
     pub(crate) fn start(dir: &Path, line: &str) -> Process {
+        Process::start_binary(&synod_binary(), dir, line)
+    }
+
+    /// Like [`Process::start`], with `binary` in place of the first word of `line`.
+    fn start_binary(binary: &Path, dir: &Path, line: &str) -> Process {
         let output = tempfile::tempdir().expect("a directory");
         let file = |name| File::create(output.path().join(name)).expect("a file");
-        let mut command = synod_command();
+        let mut command = clean_command(binary);
         command.args(line.split(' ').skip(1)).current_dir(dir);
         let child = command.stdout(file("stdout")).stderr(file("stderr")).spawn();
         Process {
@@ -60,7 +65,11 @@ pub(crate) fn until<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
 }
 
 fn run(dir: &Path, line: &str, code: i32) -> Process {
-    let mut process = Process::start(dir, line);
+    run_binary(&synod_binary(), dir, line, code)
+}
+
+fn run_binary(binary: &Path, dir: &Path, line: &str, code: i32) -> Process {
+    let mut process = Process::start_binary(binary, dir, line);
     let status = until(line, || process.child.try_wait().expect("a child"));
     assert_eq!(status.code(), Some(code), "{line}");
     process

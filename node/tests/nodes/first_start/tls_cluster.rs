@@ -1,5 +1,6 @@
 //! A running cluster from `synod init --tls`: growth, renewal and expiry.
 
+mod key_upgrade;
 mod moves;
 mod rotation;
 mod tenants;
@@ -30,9 +31,19 @@ struct Shop {
 
 impl Shop {
     fn init(flags: &str, count: usize) -> Shop {
+        Shop::init_with(&synod_binary(), flags, count)
+    }
+
+    fn init_with(binary: &Path, flags: &str, count: usize) -> Shop {
         let dir = tempfile::tempdir().expect("a directory");
         let nodes = format!(" --node {},eu", private_host()).repeat(count);
-        let report = run_json(dir.path(), &format!("synod init shop {flags}{nodes}"), 0);
+        let init = run_binary(
+            binary,
+            dir.path(),
+            &format!("synod init shop {flags}{nodes} -o json"),
+            0,
+        );
+        let report: Value = serde_json::from_str(&init.read("stdout")).expect("JSON");
         Shop {
             dir,
             nodes: report["nodes"].as_array().expect("nodes").clone(),

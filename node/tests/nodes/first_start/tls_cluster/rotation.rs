@@ -10,7 +10,7 @@ use tokio_stream::StreamExt;
 use super::*;
 use crate::support::try_etcdctl;
 
-const ROTATE: &str = "synod certs rotate-ca --dir shop --timeout 20s";
+pub(super) const ROTATE: &str = "synod certs rotate-ca --dir shop --timeout 20s";
 pub(super) const STATUS: &str = "synod certs status --dir shop --timeout 20s";
 
 impl Shop {
@@ -20,7 +20,7 @@ impl Shop {
         assert!(status.expect("a shell").success(), "{script}");
     }
 
-    fn copy_to_machines(&self, nodes: &[usize]) {
+    pub(super) fn copy_to_machines(&self, nodes: &[usize]) {
         for node in nodes {
             self.shell(&format!(
                 "cp shop/n{node}/certificates/* machines/n{node}/certificates/"
@@ -68,7 +68,7 @@ impl Shop {
     }
 
     /// Watches the writers' key, and fails if it misses a revision. Returns the number of events so far.
-    fn start_watcher(&self, index: usize) -> (JoinHandle<()>, Arc<AtomicU64>) {
+    pub(super) fn start_watcher(&self, index: usize) -> (JoinHandle<()>, Arc<AtomicU64>) {
         let (connector, stop, events) = (self.connector(index), self.stop.clone(), Arc::new(AtomicU64::new(0)));
         let counter = events.clone();
         let task = self.runtime.spawn(async move {
