@@ -6,7 +6,9 @@ use status::{NodeStatus, Role};
 
 use crate::{Cluster, Member, TIMEOUT};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The bounds of the pause between two polls. It grows with the wait, because polling takes CPU time from other tests.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Cluster {
     /// Polls until `ask` returns a value; panics with `what` and the logs after the timeout.
@@ -21,7 +23,7 @@ impl Cluster {
                 "not within {TIMEOUT:?}: {what}; logs:\n{}",
                 self.logs()
             );
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep((begin.elapsed() / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
         }
     }
 
