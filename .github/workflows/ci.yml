@@ -1,4 +1,4 @@
-# The gate is `.ci/run`, the same here and on any machine; this file only gives it one.
+# Runs `.ci/run` and `./dev test-checkers` in parallel. release.yml calls this workflow, so a release needs both.
 name: ci
 
 on:
@@ -15,7 +15,14 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  gate:
+  test:
+    name: ${{ matrix.name }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {name: gate, command: .ci/run}
+          - {name: checkers, command: ./dev test-checkers}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
@@ -30,8 +37,8 @@ jobs:
             ~/.cargo/bin
             ~/.cargo/registry
             ~/.cache/synod-target
-          key: cargo-${{ runner.os }}-${{ hashFiles('rust-toolchain.toml', '.cargo/config.toml', '**/Cargo.lock') }}
-          restore-keys: cargo-${{ runner.os }}-
+          key: cargo-${{ matrix.name }}-${{ runner.os }}-${{ hashFiles('rust-toolchain.toml', '.cargo/config.toml', '**/Cargo.lock') }}
+          restore-keys: cargo-${{ matrix.name }}-${{ runner.os }}-
       # A cache is saved only under a new key, so the key has every input of storage/rocksdb/build: the script, the crates and the compiler.
       - id: rocksdb
         run: echo "inputs=$({ grep -A1 -E '^name = "(librocksdb|lz4)-sys"' Cargo.lock; clang++ --version; } | sha256sum | cut -c 1-16)" >>"$GITHUB_OUTPUT"
@@ -44,6 +51,6 @@ jobs:
         with:
           init-shell: none
       # The tests of power failures and full disks mount a file system, which needs root.
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ${{ matrix.command }}
       # The caches are saved without root.
       - run: sudo chown -R "$USER" ~/.cargo ~/.cache

@@ -1,6 +1,7 @@
 //! Simulations of whole clusters. They use only simulated time and no disk, so `./dev test-extended` runs them at a low
-//! priority. `./dev test` runs only the smoke seeds.
+//! priority. `./dev test` runs only the smoke seeds, and `./dev test-checkers` the mutants.
 
+mod driver_mutants;
 mod explorer;
 mod keyspaces;
 mod mutants;
