@@ -130,7 +130,8 @@ async fn a_token_expires_only_when_it_is_idle() {
     let channel = start_keyspace(&mut cluster).await.remove(0);
     KeepAliveClient::grant_and_open(channel.clone()).await;
 
-    let users: [(&str, fn() -> TokenUse); 3] = [
+    type CreateUse = fn() -> TokenUse;
+    let users: [(&str, CreateUse); 3] = [
         ("reader", || TokenUse::Reads),
         ("watcher", || TokenUse::Watches(None)),
         ("lease-holder", || TokenUse::KeepAlives(None)),

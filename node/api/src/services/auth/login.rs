@@ -6,13 +6,14 @@ use std::time::Duration;
 use base::audit::Outcome;
 use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use storage::machine::auth::AuthState;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tonic::{Code, Request, Response, Status};
 
 use super::super::open_stream::needs_leader;
 use super::{RpcResult, guard, token};
 use crate::Api;
 use crate::context::ConnectionInfo;
+use crate::deadline::client_timeout;
 
 /// The maximum number of attempts for a login. A login is repeated if the password changes while it is verified.
 const MAX_ATTEMPTS: usize = 16;
@@ -57,9 +58,12 @@ impl Api {
     async fn check_password(&self, request: Request<AuthenticateRequest>) -> RpcResult<AuthenticateResponse> {
         let reached = request.extensions().get::<ConnectionInfo>();
         let address = reached.map(|reached| reached.remote.ip());
+        let deadline = client_timeout(request.metadata()).map(|limit| Instant::now() + limit);
         let (timeout, AuthenticateRequest { name, password }) = self.admit(request)?;
+
         for _ in 0..MAX_ATTEMPTS {
-            if let Some(token) = self.try_issue_token(address, &name, &password, timeout).await? {
+            let issued = self.try_issue_token(address, &name, &password, timeout, deadline);
+            if let Some(token) = issued.await? {
                 let header = Some(self.header(self.inner.store.revision()));
                 return Ok(Response::new(AuthenticateResponse { header, token }));
             }
@@ -75,10 +79,12 @@ impl Api {
         name: &str,
         password: &str,
         timeout: Duration,
+        deadline: Option<Instant>,
     ) -> Result<Option<String>, Status> {
         // Enter the bounded queue before waiting for the read barrier. This limits the memory of waiting logins, whose
         // names and passwords can be as large as any message.
-        let mut place = self.inner.passwords.enqueue(address, name, password)?;
+        let place = self.inner.passwords.enqueue(address, name, password)?;
+        let mut place = place.with_deadline(deadline);
         place.run_unless_evicted(self.read_barrier(timeout)).await?;
         let auth = self.inner.store.auth();
         if !auth.enabled {

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 use super::queue::{LoginClient, LoginQueue};
@@ -102,6 +103,7 @@ impl PasswordHasher {
             passwords: self.clone(),
             number,
             permit,
+            deadline: None,
         })
     }
 
@@ -139,12 +141,20 @@ pub(super) struct QueuedLogin {
     number: u64,
     /// Receives the permit to compute a hash. The channel is closed if another login evicts this login from the queue.
     permit: oneshot::Receiver<HashPermit>,
+    deadline: Option<Instant>,
 }
 
 /// The permit to compute one hash. When it is dropped, it passes to the next login in the queue.
 struct HashPermit(PasswordHasher);
 
 impl QueuedLogin {
+    /// Sets the latest time at which the hash may start. Otherwise a long queue would spend every hash on a client that
+    /// is about to give up.
+    pub(super) fn with_deadline(mut self, deadline: Option<Instant>) -> QueuedLogin {
+        self.deadline = deadline;
+        self
+    }
+
     /// Runs `work`, and fails early if this login is evicted from the queue.
     pub(super) async fn run_unless_evicted<T>(
         &mut self,
@@ -174,7 +184,15 @@ impl QueuedLogin {
     ) -> Result<T, Status> {
         self.passwords.lock().queue.mark_ready(self.number);
         self.passwords.grant_permits();
-        let permit = (&mut self.permit).await.map_err(|_displaced| queue_full_error())?;
+
+        let granted = match self.deadline {
+            Some(deadline) => timeout_at(deadline, &mut self.permit).await,
+            None => Ok((&mut self.permit).await),
+        };
+        let Ok(Ok(permit)) = granted else {
+            return Err(queue_full_error());
+        };
+
         run_blocking(move || {
             // Hold the permit until the hash is complete, even if the client has disconnected.
             let _permit = permit;
@@ -201,11 +219,33 @@ impl Drop for HashPermit {
 mod tests {
     use std::future::{pending, poll_fn};
     use std::task::Poll;
+    use std::time::Duration;
+
+    use tokio::time::timeout;
 
     use super::super::queue::QUEUE_CAPACITY;
     use super::*;
 
     const LOCALHOST_ADDRESS: Option<IpAddr> = Some(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST));
+
+    #[tokio::test(start_paused = true)]
+    async fn a_login_leaves_the_queue_at_its_deadline() {
+        let passwords = PasswordHasher::with_concurrency(0);
+        let enqueue = |deadline| {
+            let login = passwords.enqueue(None, "ann", "").expect("the queue is not full");
+            login.with_deadline(deadline)
+        };
+        let late = enqueue(Some(Instant::now() + Duration::from_secs(1)));
+        let without_deadline = enqueue(None);
+
+        let late = timeout(Duration::from_secs(2), late.run_with_permit(|| ())).await;
+        let error = late.expect("it does not wait longer").expect_err("there is no permit");
+        assert_eq!(error.message(), queue_full_error().message());
+
+        drop(HashPermit(passwords.clone()));
+        let served = without_deadline.run_with_permit(|| ()).await;
+        served.expect("the next login gets the permit");
+    }
 
     #[tokio::test]
     async fn a_flood_with_many_names_neither_blocks_nor_delays_other_addresses() {
