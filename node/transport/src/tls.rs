@@ -11,6 +11,7 @@ use std::{
 
 use base::clock::unix_time;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
+use rustls::crypto::{CryptoProvider, ring::kx_group};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, client::Resumption, server::WebPkiClientVerifier};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -106,7 +107,7 @@ impl Credentials {
 
     /// Returns the configuration for dialling peers, whose certificate must contain the dialled name.
     pub(super) fn client(&self, protocol: &[u8]) -> Result<QuicClientConfig, TransportError> {
-        let mut config = rustls::ClientConfig::builder_with_provider(provider())
+        let mut config = rustls::ClientConfig::builder_with_provider(dialling_provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(tls)?
             .with_root_certificates(self.roots()?)
@@ -152,6 +153,14 @@ pub struct CertificateExpiry {
     pub ca: i64,
 }
 
+/// Returns a provider that offers only X25519, which every release accepts. rustls's server selects P-384 whenever it
+/// is offered, and ring has no fast code for that curve.
+fn dialling_provider() -> Arc<CryptoProvider> {
+    let mut provider = Arc::unwrap_or_clone(provider());
+    provider.kx_groups = vec![kx_group::X25519];
+    Arc::new(provider)
+}
+
 fn tls(error: impl Into<CredentialsError>) -> TransportError {
     TransportError::Tls(error.into())
 }
@@ -162,5 +171,46 @@ fn file_error<E: Into<CredentialsError>>(what: &'static str, path: &Path) -> imp
         what,
         path,
         reason: reason.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::{
+        ClientConfig, ClientConnection, Connection, HandshakeKind, NamedGroup, ServerConfig, ServerConnection,
+    };
+
+    use super::*;
+
+    fn deliver(from: &mut Connection, to: &mut Connection) {
+        let mut bytes = Vec::new();
+        from.write_tls(&mut bytes).expect("a vector has room");
+        to.read_tls(&mut &bytes[..]).expect("the messages are small");
+        to.process_new_packets().expect("the handshake continues");
+    }
+
+    #[test]
+    fn peers_agree_on_x25519_in_one_round_trip() {
+        let generated = rcgen::generate_simple_self_signed(["peer".to_owned()]).expect("a certificate");
+        let certificate = generated.cert.der().clone();
+        let key = PrivateKeyDer::Pkcs8(generated.signing_key.serialize_der().into());
+        let roots = pem::roots(std::slice::from_ref(&certificate)).expect("a root");
+
+        let server = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+        let server = server.expect("valid versions").with_no_client_auth();
+        let server = server.with_single_cert(vec![certificate], key).expect("its key");
+        let mut server = ServerConnection::new(Arc::new(server)).expect("a server").into();
+
+        let client = ClientConfig::builder_with_provider(dialling_provider()).with_safe_default_protocol_versions();
+        let client = client.expect("valid versions").with_root_certificates(roots);
+        let name = "peer".try_into().expect("a DNS name");
+        let client = ClientConnection::new(Arc::new(client.with_no_client_auth()), name);
+        let mut client = client.expect("a client").into();
+
+        deliver(&mut client, &mut server);
+        deliver(&mut server, &mut client);
+        let group = client.negotiated_key_exchange_group().map(|group| group.name());
+        assert_eq!(group, Some(NamedGroup::X25519));
+        assert_eq!(client.handshake_kind(), Some(HandshakeKind::Full));
     }
 }
