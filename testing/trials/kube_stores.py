@@ -1,0 +1,60 @@
+"""Starts the clusters that kube.py compares."""
+
+import argparse
+import contextlib
+import copy
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+import cgroup
+from rig.cluster import Cluster, Etcd, Synod
+
+SYNOD, ETCD, BASELINE = "synod", "etcd", "baseline"
+
+
+@dataclass(frozen=True)
+class Setup:
+    members: int = 1
+    memory_budget_mib: int | None = None
+    cgroup_mib: int | None = None
+    etcd_quota_gib: int = 8
+
+
+class Store(Cluster):
+    """A cluster in one region, whose commands start with `launcher`."""
+
+    def __init__(self, arguments: argparse.Namespace, setup: Setup, launcher: list[str]) -> None:
+        super().__init__(arguments, members=setup.members)
+        self.setup, self.launcher = setup, launcher
+        self.regions = ["r1"] * setup.members
+
+    def spawn(self, command: list[str]) -> None:
+        super().spawn(self.launcher + command)
+
+    def stop(self) -> None:
+        # A graceful shutdown would spend seconds on leadership transfers.
+        for process in self.processes:
+            process.kill()
+        super().stop()
+
+
+class EtcdStore(Store, Etcd):
+    def more(self, index: int) -> list[str]:
+        # The snapshot count is the default of etcd 3.6, which needs less memory than that of 3.5.
+        return ["--snapshot-count=10000", "--log-level=error", f"--quota-backend-bytes={self.setup.etcd_quota_gib << 30}"]
+
+
+class SynodStore(Store, Synod):
+    def more(self, index: int) -> list[str]:
+        budget = self.setup.memory_budget_mib
+        return ["--set", f"limits.memory_budget={budget}MiB"] if budget else []
+
+
+@contextlib.contextmanager
+def start_store(name: str, setup: Setup, arguments: argparse.Namespace) -> Iterator[Store]:
+    if name == BASELINE:
+        arguments = copy.copy(arguments)
+        arguments.synod = arguments.baseline
+    with contextlib.ExitStack() as stack:
+        launcher = stack.enter_context(cgroup.limit_memory(setup.cgroup_mib << 20)) if setup.cgroup_mib else []
+        yield stack.enter_context((EtcdStore if name == ETCD else SynodStore)(arguments, setup, launcher))

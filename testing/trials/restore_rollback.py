@@ -1,0 +1,161 @@
+"""The trial `rollback`: kills at each step of a rollback, and a rollback under a running Kubernetes API server."""
+
+import argparse
+import contextlib
+import http.client
+import http.server
+import itertools
+import json
+import random
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from restore_kubernetes import roll_back_kubernetes
+from restore_nodes import DOMAIN, TIMEOUT_SECONDS, Nodes, require
+from restore_writers import Request, call, encode
+from rig.cluster import Failed
+from seaweedfs import SeaweedFS
+
+State = dict[str, str]
+# Three pages of a rollback.
+KEYS, VALUE_BYTES = 24, 100_000
+
+
+def call_orders(cluster: Nodes, method: str, request: Request, index: int = 0) -> Any:
+    """Repeats an idempotent request until `orders` responds."""
+    deadline = time.monotonic() + 120
+    while True:
+        try:
+            return call(cluster.clients[index], method, request, f"orders.{DOMAIN}", 30)
+        except OSError as error:
+            if time.monotonic() > deadline:
+                raise Failed(f"{method}: {error}\n{cluster.logs()}") from error
+            time.sleep(0.2)
+
+
+def put(cluster: Nodes, key: str, value: str | bytes, lease: int = 0) -> int:
+    return int(call_orders(cluster, "kv/put", {"key": encode(key), "value": encode(value), "lease": lease})["header"]["revision"])
+
+
+def read_state(cluster: Nodes, index: int = 0) -> tuple[State, int]:
+    answer = call_orders(cluster, "kv/range", {"key": encode("\0"), "range_end": encode("\0")}, index)
+    return {found["key"]: found["value"] for found in answer["kvs"]}, int(answer["header"]["revision"])
+
+
+def make_mistake(cluster: Nodes) -> tuple[State, int]:
+    call_orders(cluster, "kv/deleterange", {"key": encode("order/05"), "range_end": encode("order/15")})
+    put(cluster, "order/23", random.randbytes(8))
+    put(cluster, "stray", "mistake")
+    return read_state(cluster)
+
+
+@contextlib.contextmanager
+def admin_proxy(port: int, on_step: Callable[[], None]) -> Iterator[int]:
+    """Forwards requests to an admin port. Calls `on_step` when a request of a rollback is on its way to the node."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def forward(self) -> None:
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            node = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
+            with contextlib.suppress(OSError, http.client.HTTPException), contextlib.closing(node):
+                node.request(self.command, self.path, body, {"Content-Type": "application/json"})
+                if self.path.endswith("/v1/rollback"):
+                    on_step()
+                response = node.getresponse()
+                content = response.read()
+                self.send_response_only(response.status)
+                self.send_header("Content-Length", str(len(content)))
+                self.end_headers()
+                self.wfile.write(content)
+
+        do_GET = do_POST = forward
+
+    with http.server.HTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever).start()
+        try:
+            yield server.server_port
+        finally:
+            server.shutdown()
+
+
+def run_killed(cluster: Nodes, words: list[str], step: int, kills_nodes: bool) -> bool:
+    """Runs the command, and kills it during its request with this number. Returns false if it has fewer requests."""
+    numbers = itertools.count()
+
+    def on_step() -> None:
+        if next(numbers) == step:
+            command.kill()
+            if kills_nodes:
+                time.sleep(random.uniform(0, 0.1))
+                cluster.kill(*range(cluster.members))
+
+    with admin_proxy(cluster.pages[0], on_step) as port:
+        line = [*cluster.command(*words)[:-1], f"127.0.0.1:{port}"]
+        command = subprocess.Popen(line, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+        _, errors = command.communicate(timeout=TIMEOUT_SECONDS)
+    if command.returncode > 0:
+        raise Failed(f"the rollback failed: {errors}")
+    cluster.restart_killed()
+    return command.returncode < 0
+
+
+def kill_at_each_step(cluster: Nodes, words: list[str], good: State, kills_nodes: bool) -> bool:
+    found, is_finished = [], True
+    for step in itertools.count():
+        mistaken, served = make_mistake(cluster)
+        if not run_killed(cluster, words, step, kills_nodes):
+            break
+        states = [read_state(cluster, index)[0] for index in range(cluster.members)]
+        found.append("MIXED" if any(state not in (good, mistaken) for state in states) else "new" if states[-1] == good else "old")
+        cluster.synod(*words)
+        # A second switch would raise the revision again.
+        is_finished &= all(read_state(cluster, index) == (good, served + 2) for index in range(cluster.members))
+    victims = "the command and all nodes" if kills_nodes else "the command"
+    is_atomic = require(set(found) == {"old", "new"}, f"killing {victims} at each of {len(found)} requests leaves: {' '.join(found)}")
+    return require(is_finished, "each time, the repeated command finishes the rollback, with one switch") and is_atomic
+
+
+def roll_back_under_writes(cluster: Nodes, words: list[str], good: State) -> bool:
+    """Rolls back while a node is down and a client writes, and then undoes that."""
+    mistaken, _ = make_mistake(cluster)
+    cluster.kill(2)
+    written: dict[str, int] = {}
+    with subprocess.Popen(cluster.command(*words, "-o", "json"), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as command:
+        while command.poll() is None:
+            key = f"write/{len(written)}"
+            written[encode(key)] = put(cluster, key, "v")
+        output, errors = command.communicate()
+    if command.returncode != 0:
+        raise Failed(f"the rollback failed: {errors}")
+    steps = {step["step"]: step for step in map(json.loads, output.splitlines())}
+    before = {key: encode("v") for key, revision in written.items() if revision <= steps["switched"]["replaced_revision"]}
+    after = {key: encode("v") for key in written.keys() - before.keys()}
+    cluster.restart_killed()
+    is_exact = bool(before and after) and all(read_state(cluster, index)[0] == good | after for index in range(cluster.members))
+    require(is_exact, f"with a node down, {len(before)} writes before the switch are discarded, and {len(after)} after it are kept")
+    undo = ["sh", "-c", f'synod() {{ "$0" "$@"; }}; {steps["archived"]["undo"]}', cluster.arguments.synod]
+    subprocess.run(undo, check=True, stdout=subprocess.DEVNULL, timeout=TIMEOUT_SECONDS)
+    return require(read_state(cluster)[0] == mistaken | before, "the printed command brings the replaced state back") and is_exact
+
+
+def rollback(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
+    arguments.set.insert(0, "backup.interval=500ms")
+    with Nodes(arguments, server) as cluster:
+        cluster.synod("keyspace", "create", "orders", "--home", "r1", "--survive", "region")
+        cluster.synod("keyspace", "limit", "orders", "--writes", "500")
+        lease = int(call_orders(cluster, "lease/grant", {"TTL": 36000})["ID"])
+        for number in range(KEYS):
+            put(cluster, f"order/{number:02}", random.randbytes(VALUE_BYTES), lease * (number % 2))
+        good, revision = read_state(cluster)
+        cluster.await_archived("orders", revision)
+        settings = cluster.keyspace_settings()
+        words = ["backup", "rollback", "orders", "--revision", str(revision), "--yes", "--work-dir", cluster.folder]
+        held = [kill_at_each_step(cluster, words, good, kills_nodes) for kills_nodes in (False, True)]
+        held.append(roll_back_under_writes(cluster, words, good))
+        held.append(require(cluster.keyspace_settings() == settings, f"the settings are still {settings['orders']}"))
+        held.append(roll_back_kubernetes(cluster))
+        print(cluster.synod("backup", "verify"), end="")
+    return all(held)
