@@ -6,7 +6,7 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use control::serving::TenantCa;
@@ -14,6 +14,7 @@ use control::serving::client_ca::serves_clients;
 use engine::client_ca_query;
 use engine::current_state::StateHandle;
 use engine::requests::{RequestError, RequestHandle};
+use parking_lot::Mutex;
 use status::NodeStatus;
 use tokio::time::sleep;
 
@@ -131,8 +132,7 @@ impl ConnectionGates {
     /// Admits the connection to a keyspace.
     pub(crate) fn admit(&self, gate: &Arc<ClientCaGate>) -> Result<(), MissingCaError> {
         gate.check()?;
-        // The list stays valid after a panic.
-        let mut gates = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut gates = self.0.lock();
         if !gates.iter().any(|known| known.as_ptr() == Arc::as_ptr(gate)) {
             gates.retain(|known| known.strong_count() > 0);
             gates.push(Arc::downgrade(gate));
@@ -142,7 +142,7 @@ impl ConnectionGates {
 
     /// Fails if one of the keyspaces has been closed since.
     pub(crate) fn check(&self) -> io::Result<()> {
-        let gates = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let gates = self.0.lock();
         let checked = gates.iter().filter_map(Weak::upgrade).try_for_each(|gate| gate.check());
         checked.map_err(|error| io::Error::new(io::ErrorKind::PermissionDenied, error))
     }

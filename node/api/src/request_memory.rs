@@ -5,9 +5,10 @@
 //! slow uploads do not delay small requests. One keyspace gets at most half of the node's limit, and has a guaranteed
 //! minimum outside it, so keyspaces that cannot commit do not block the others.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use storage::memory::MemoryAccount;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
@@ -61,7 +62,7 @@ impl RequestMemory {
     }
 
     fn update_account(&self, change: impl FnOnce(u64) -> u64) {
-        let account = self.account.lock().unwrap_or_else(PoisonError::into_inner);
+        let account = self.account.lock();
         account.set_used(change(account.used()));
     }
 }
@@ -172,11 +173,11 @@ impl RequestReservation {
     }
 
     pub(crate) fn keep(&self, permit: RequestPermit) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(permit);
+        *self.0.lock() = Some(permit);
     }
 
     fn take(&self) -> Option<RequestPermit> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 }
 

@@ -1,6 +1,6 @@
 //! The process's log filter, which an administrator can change at run time.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
 
 /// A callback that installs validated filter directives.
 type ReloadFn = Box<dyn Fn(&str) + Send>;
@@ -14,14 +14,9 @@ struct LogFilter {
 /// The filter is global, because a process has only one log.
 static FILTER: Mutex<Option<LogFilter>> = Mutex::new(None);
 
-fn filter() -> MutexGuard<'static, Option<LogFilter>> {
-    // The strings stay valid after a panic.
-    FILTER.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Registers the directives that logging started with, and the callback that replaces them.
 pub fn register(configured: &str, reload: ReloadFn) {
-    *filter() = Some(LogFilter {
+    *FILTER.lock() = Some(LogFilter {
         configured: configured.to_owned(),
         current: configured.to_owned(),
         reload,
@@ -31,14 +26,14 @@ pub fn register(configured: &str, reload: ReloadFn) {
 /// Returns the active directives and the configured ones, or `None` if logging is not set up.
 #[must_use]
 pub fn current_and_configured() -> Option<(String, String)> {
-    let filter = filter();
+    let filter = FILTER.lock();
     let filter = filter.as_ref()?;
     Some((filter.current.clone(), filter.configured.clone()))
 }
 
 /// Activates validated `directives`, or restores the configured ones for `None`.
 pub fn change(directives: Option<String>) {
-    if let Some(filter) = filter().as_mut() {
+    if let Some(filter) = FILTER.lock().as_mut() {
         filter.current = directives.unwrap_or_else(|| filter.configured.clone());
         (filter.reload)(&filter.current);
     }

@@ -1,8 +1,10 @@
 //! A rate limit that several threads share.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// How often a waiting thread checks whether it must stop.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -43,7 +45,7 @@ impl RateLimit {
     /// Reserves the time that `bytes` bytes take at this rate, and returns the instant from which they may be sent.
     /// Idle time earns no credit for later bursts.
     pub fn reserve(&self, bytes: u64, now: Instant) -> Instant {
-        let mut free_at = self.free_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut free_at = self.free_at.lock();
         let turn = now.max(*free_at);
         *free_at = turn + Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
         turn

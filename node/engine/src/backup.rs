@@ -5,10 +5,11 @@
 //! queries about it. The lock is never held during I/O, so the driver never waits for the bucket.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use paxos::Slot;
 use status::BackupStatus;
 use storage::machine::{AdoptedPlacement, ApplyProgress, PlacementBackup};
@@ -96,7 +97,7 @@ impl BackupProgress {
             return;
         }
         // The lock also covers the new placement, so that `disable` sees either both changes or none.
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if has_own_url(&adopted) {
             // After a restart, the journal must not be trimmed before the archiver has learned of the URL.
             state.retained_after.get_or_insert(Slot::ZERO);
@@ -114,7 +115,7 @@ impl BackupProgress {
     /// Returns the last sample that may be archived to `choice`, if that is the previous destination.
     #[must_use]
     pub fn last_sample_for(&self, choice: &PlacementBackup) -> Option<ProgressSample> {
-        let (previous, sample) = self.lock().superseded.clone()?;
+        let (previous, sample) = self.state.lock().superseded.clone()?;
         (previous == *choice).then_some(sample)
     }
 
@@ -132,7 +133,7 @@ impl BackupProgress {
 
     /// Returns the Unix time for samples and bases. It follows a jump of the wall clock only once that has lasted.
     pub fn steady_time(&self, read_clocks: impl FnOnce() -> ClockReading) -> Duration {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let (time, is_doubtful) = state.clock.read(read_clocks());
         state.has_clock_jumped |= is_doubtful;
         time
@@ -141,7 +142,7 @@ impl BackupProgress {
     /// Records a sample. It replaces an earlier one from the same second, or any earlier one while the log is not
     /// archived.
     pub fn record(&self, mut sample: ProgressSample) {
-        let state = &mut *self.lock();
+        let state = &mut *self.state.lock();
         let (last, samples) = (state.samples.back().copied(), &mut state.samples);
         if last.is_some_and(|last| last.progress.applied >= sample.progress.applied) {
             return;
@@ -168,7 +169,7 @@ impl BackupProgress {
 
     /// Drops all samples, because their state has diverged.
     pub fn discard_samples(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.samples.clear();
         state.superseded = None;
     }
@@ -176,13 +177,13 @@ impl BackupProgress {
     /// Returns the newest sample.
     #[must_use]
     pub fn newest_sample(&self) -> Option<ProgressSample> {
-        self.lock().samples.back().copied()
+        self.state.lock().samples.back().copied()
     }
 
     /// Returns the samples of the slots after `slot`, oldest first.
     #[must_use]
     pub fn samples_after(&self, slot: Slot) -> Vec<ProgressSample> {
-        let state = self.lock();
+        let state = self.state.lock();
         let first = state.samples.partition_point(|sample| sample.progress.applied <= slot);
         let mut samples: Vec<_> = state.samples.range(first..).copied().collect();
         if let Some(oldest) = samples.first_mut() {
@@ -193,13 +194,13 @@ impl BackupProgress {
 
     /// Drops the samples up to `slot`, except the newest sample.
     pub fn drop_samples_up_to(&self, slot: Slot) {
-        self.lock().drop_samples_up_to(slot);
+        self.state.lock().drop_samples_up_to(slot);
     }
 
     /// Notes that the log is not archived: it has no status, and the journal keeps nothing for it. Does nothing if the
     /// placement has a URL, which the caller has not seen yet.
     pub fn disable(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if self.placement().is_some_and(|adopted| has_own_url(&adopted)) {
             return;
         }
@@ -209,26 +210,26 @@ impl BackupProgress {
 
     /// Asks the journal to keep the slots after `slot`, within its limits. `None` ends that.
     pub fn retain_after(&self, slot: Option<Slot>) {
-        self.lock().retained_after = slot;
+        self.state.lock().retained_after = slot;
     }
 
     /// Returns the value of [`BackupProgress::retain_after`].
     #[must_use]
     pub fn retained_after(&self) -> Option<Slot> {
-        self.lock().retained_after
+        self.state.lock().retained_after
     }
 
     /// Sets the status, and the response to [`REPORT_QUERY`]. The lag keeps growing from `lagging_since`, also while
     /// the archiver waits for the bucket.
     pub fn publish(&self, status: BackupStatus, lagging_since: Option<Instant>, report: Bytes) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         (state.status, state.lagging_since, state.report) = (Some(status), lagging_since, report);
     }
 
     /// Returns the current status, or `None` if the log is not archived.
     #[must_use]
     pub fn status(&self) -> Option<BackupStatus> {
-        let state = self.lock();
+        let state = self.state.lock();
         Some(BackupStatus {
             lag_seconds: state.lag().as_millis() as f64 / 1000.0,
             ..state.status.clone()?
@@ -239,7 +240,7 @@ impl BackupProgress {
     /// the current lag in milliseconds as a little-endian `u64`, followed by the archiver's report.
     #[must_use]
     pub fn answer(&self, query: &Bytes) -> Option<Bytes> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if (*query != REPORT_QUERY && *query != FLUSH_QUERY) || state.status.is_none() {
             return None;
         }
@@ -251,7 +252,7 @@ impl BackupProgress {
     /// Returns whether a [`FLUSH_QUERY`] has arrived since the last call.
     #[must_use]
     pub fn take_flush_request(&self) -> bool {
-        std::mem::take(&mut self.lock().is_flush_requested)
+        std::mem::take(&mut self.state.lock().is_flush_requested)
     }
 
     /// Splits a response into the lag and the report.
@@ -259,11 +260,6 @@ impl BackupProgress {
     pub fn parse_answer(answer: &[u8]) -> Option<(Duration, &[u8])> {
         let (lag, report) = answer.split_first_chunk()?;
         Some((Duration::from_millis(u64::from_le_bytes(*lag)), report))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ProgressState> {
-        // No code under this lock can leave the data inconsistent.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

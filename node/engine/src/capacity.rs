@@ -4,10 +4,10 @@
 //! keyspaces. So the proposing node checks the headroom (the free space above the reserve) that each member has
 //! announced. That figure is a few seconds old, so the node also subtracts its own recent bulk writes.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::space::{ByteSize, has_enough_space};
+use parking_lot::Mutex;
 use quorum::{Configuration, Member, Phase, QuorumSystem};
 use status::capacity::{CapacityError, KEYSPACE_BYTES, LogCapacity};
 use status::{DiskStatus, NodeStatus, members_where};
@@ -74,8 +74,7 @@ impl RecentWrites {
 /// Returns [`CapacityError::Space`] or [`CapacityError::Quota`] if they do not fit. After
 /// [`CapacityError::Unmeasured`], the same write may succeed within seconds.
 pub fn admit_bulk_write(status: &NodeStatus, bytes: u64) -> Result<(), CapacityError> {
-    // Poisoning is ignored, because the counters stay valid after a panic.
-    let mut recent = RECENT_WRITES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut recent = RECENT_WRITES.lock();
     recent.admit(status, bytes, Instant::now())
 }
 

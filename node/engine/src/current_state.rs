@@ -6,10 +6,11 @@
 //! An open state may be [incomplete](StateHandle::is_complete): the journal is being replayed, the state was lost, or
 //! the disk is new. The absence of a user, keyspace or permit from such a state means nothing.
 
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use control::node_access::ALL_CERTIFICATES;
+use parking_lot::RwLock;
 use paxos::Slot;
 use quorum::NodeId;
 use status::NodeStatus;
@@ -65,7 +66,7 @@ pub enum NoStateError {
 impl StateHandle {
     /// Makes a newly opened state available to readers. `chosen` is the last slot of the journal's chosen prefix.
     pub fn set(&self, reader: Reader<RocksTables>, chosen: Slot) {
-        let mut now = self.write();
+        let mut now = self.now.write();
         now.visible_slot = match now.generation {
             0 => chosen,
             // The state is being replaced within the same process. Clients of this node have seen only the slots that
@@ -79,7 +80,7 @@ impl StateHandle {
     /// Updates the slot that a node with a new disk must apply: the change that admitted it, and the prefix that it has
     /// missed by starting late. A node of a new cluster that is about to apply the first slot has missed nothing.
     pub fn update_required_slot(&self, status: &NodeStatus) {
-        let now = self.read();
+        let now = self.now.read();
         // A missed prefix stays required after its first slots have been fetched.
         let missed = if status.chosen == 0 {
             Slot(status.known_chosen)
@@ -89,7 +90,7 @@ impl StateHandle {
         let required = Slot(status.admitted_in).max(missed);
         if (now.missed_prefix, now.required_slot) != (missed, required) {
             drop(now);
-            let mut now = self.write();
+            let mut now = self.now.write();
             (now.missed_prefix, now.required_slot) = (missed, required);
         }
     }
@@ -97,7 +98,7 @@ impl StateHandle {
     /// Takes the state away from readers so that it can be closed. Long reads are interrupted, and continue on the next
     /// state.
     pub fn withdraw(&self) {
-        let mut now = self.write();
+        let mut now = self.now.write();
         let Some(reader) = now.reader.take() else { return };
         let progress = reader.progress();
         (now.revision, now.applied) = (progress.revision.0, progress.applied);
@@ -112,7 +113,7 @@ impl StateHandle {
 
     /// Takes the state away from readers permanently, because the node is stopping.
     pub fn close(&self) {
-        self.write().ended = true;
+        self.now.write().ended = true;
         self.withdraw();
     }
 
@@ -124,7 +125,7 @@ impl StateHandle {
     /// stopping.
     pub fn reader(&self, wanted: StillWanted<'_>) -> Result<Reader<RocksTables>, NoStateError> {
         loop {
-            let now = self.read();
+            let now = self.now.read();
             if let Some(reader) = &now.reader {
                 return Ok(reader.clone());
             }
@@ -142,19 +143,19 @@ impl StateHandle {
     /// Returns whether no state is open, because it is being replaced or the node is stopping.
     #[must_use]
     pub fn is_unavailable(&self) -> bool {
-        self.read().reader.is_none()
+        self.now.read().reader.is_none()
     }
 
     /// Returns the number of states opened so far, including the current one.
     #[must_use]
     pub fn generation(&self) -> u64 {
-        self.read().generation
+        self.now.read().generation
     }
 
     /// Returns the store's revision, which never decreases.
     #[must_use]
     pub fn revision(&self) -> Revision {
-        let now = self.read();
+        let now = self.now.read();
         let revision = now.reader.as_ref().map_or(now.revision, |reader| reader.revision().0);
         Revision(revision)
     }
@@ -162,13 +163,13 @@ impl StateHandle {
     /// Returns the last applied slot.
     #[must_use]
     pub fn applied(&self) -> Slot {
-        self.read().applied()
+        self.now.read().applied()
     }
 
     /// Returns the users and roles.
     #[must_use]
     pub fn auth(&self) -> Arc<AuthState> {
-        let now = self.read();
+        let now = self.now.read();
         match &now.reader {
             Some(reader) => reader.auth(),
             None => Arc::clone(&now.auth),
@@ -178,14 +179,14 @@ impl StateHandle {
     /// Returns the keyspace's policy.
     #[must_use]
     pub fn policy(&self) -> KeyspacePolicy {
-        let now = self.read();
+        let now = self.now.read();
         now.reader.as_ref().map_or(now.policy, Reader::policy)
     }
 
     /// The alarms that are raised.
     #[must_use]
     pub fn alarms(&self) -> Arc<Alarms> {
-        let now = self.read();
+        let now = self.now.read();
         match &now.reader {
             Some(reader) => reader.alarms(),
             None => Arc::clone(&now.alarms),
@@ -196,19 +197,19 @@ impl StateHandle {
     /// import, or if no state is open.
     #[must_use]
     pub fn import_progress(&self) -> Option<Arc<CopyProgress>> {
-        self.read().reader.as_ref().and_then(Reader::copy_progress)
+        self.now.read().reader.as_ref().and_then(Reader::copy_progress)
     }
 
     /// Returns the keyspace catalogue, or `None` while no complete state is open.
     #[must_use]
     pub fn keyspaces(&self) -> Option<Arc<Keyspaces>> {
-        self.read().complete_reader().map(Reader::keyspaces)
+        self.now.read().complete_reader().map(Reader::keyspaces)
     }
 
     /// Returns the placement that the log has adopted, if there is one.
     #[must_use]
     pub fn placement(&self) -> Option<Arc<AdoptedPlacement>> {
-        let now = self.read();
+        let now = self.now.read();
         now.reader
             .as_ref()
             .map_or_else(|| now.placement.clone(), Reader::placement)
@@ -224,14 +225,14 @@ impl StateHandle {
     /// Returns the maintenance permits, or `None` while no complete state is open.
     #[must_use]
     pub fn permits(&self) -> Option<Arc<MaintenancePermits>> {
-        self.read().complete_reader().map(Reader::maintenance_permits)
+        self.now.read().complete_reader().map(Reader::maintenance_permits)
     }
 
     /// Returns the admin tokens and revoked certificates, or `None` while the state is incomplete, because it may then
     /// lack a revocation that this node has already enforced.
     #[must_use]
     pub fn access(&self) -> Option<Arc<AccessRecords>> {
-        let now = self.read();
+        let now = self.now.read();
         if !now.is_complete() {
             return None;
         }
@@ -242,7 +243,7 @@ impl StateHandle {
     /// [required slot](StateHandle::update_required_slot). A complete state may still lag behind the leader's.
     #[must_use]
     pub fn is_complete(&self) -> bool {
-        self.read().is_complete()
+        self.now.read().is_complete()
     }
 
     /// Calls [`Reader::scrub`]. Returns `None` while no state is open.
@@ -259,15 +260,6 @@ impl StateHandle {
     /// Calls [`Reader::check_health`]. Succeeds while no state is open.
     pub fn check_health(&self) -> Result<(), TablesError> {
         self.reader(&|| false).map_or(Ok(()), |reader| reader.check_health())
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, StateCell> {
-        // No code under this lock can leave the data inconsistent.
-        self.now.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, StateCell> {
-        self.now.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -298,7 +290,7 @@ mod tests {
                 known_chosen,
                 ..NodeStatus::default()
             });
-            assert_eq!(state.read().required_slot, Slot(required));
+            assert_eq!(state.now.read().required_slot, Slot(required));
         }
     }
 }

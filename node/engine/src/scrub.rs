@@ -13,11 +13,12 @@
 //! * **A row has invalid content but a correct checksum**: this is only logged and counted. All nodes would have the
 //!   same row, and if all of them discarded their states, no node could serve a snapshot.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::clock::unix_time;
 use base::task_pool::{TaskHandle, TaskPool};
+use parking_lot::Mutex;
 use paxos::Slot;
 use settings::ScrubSettings;
 use status::ScrubStatus;
@@ -64,11 +65,11 @@ impl ScrubProgress {
     /// Returns the current progress.
     #[must_use]
     pub fn get(&self) -> ScrubStatus {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     fn change(&self, change: impl FnOnce(&mut ScrubStatus)) {
-        change(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.0.lock());
     }
 }
 

@@ -5,9 +5,9 @@
 //! during the request.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use paxos::effect::Input;
 use paxos::{Slot, WriteId};
 use quorum::NodeId;
@@ -70,11 +70,6 @@ impl SlowRequestLog {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, SlowLogState> {
-        // The state stays valid after a panic.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records the commit of a slot. `took` is the time since its proposal, and `last` is the node whose vote completed
     /// the quorum.
     pub(crate) fn record_quorum(&self, took: Duration, last: NodeId) {
@@ -85,7 +80,7 @@ impl SlowRequestLog {
         if self.threshold.is_zero() || took < self.threshold / RECORD_DIVISOR {
             return;
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.steps.len() == MAX_STEPS {
             state.steps.pop_front();
         }
@@ -223,7 +218,7 @@ impl<'r> RequestTimer<'r> {
         if now - self.begun < slow.threshold + Duration::from_millis(status.reads.write_within_ms) {
             return;
         }
-        let mut state = slow.state();
+        let mut state = slow.state.lock();
         let Some(suppressed) = state.admit_warning(now) else {
             return;
         };

@@ -2,14 +2,15 @@
 
 use std::fs::File;
 use std::io::Write;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use client::admin::import::CopyError;
 use client::connection::login::Credentials;
 use client::connection::{ConnectError, Connector, TlsOptions};
 use futures_util::future::{join_all, try_join_all, try_join3};
+use parking_lot::RwLock;
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::kv_client::KvClient;
@@ -60,7 +61,7 @@ pub(super) struct TokenInterceptor(Arc<RwLock<Option<AsciiMetadataValue>>>);
 
 impl Interceptor for TokenInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(token) = self.0.read().unwrap_or_else(PoisonError::into_inner).clone() {
+        if let Some(token) = self.0.read().clone() {
             request.metadata_mut().insert("token", token);
         }
         Ok(request)
@@ -140,11 +141,11 @@ impl EtcdClient {
     }
 
     pub(super) fn timeout(&self) -> Duration {
-        *self.timeout.read().unwrap_or_else(PoisonError::into_inner)
+        *self.timeout.read()
     }
 
     pub(super) fn set_timeout(&self, timeout: Duration) {
-        *self.timeout.write().unwrap_or_else(PoisonError::into_inner) = timeout;
+        *self.timeout.write() = timeout;
     }
 
     fn long_timeout(&self) -> Duration {
@@ -178,7 +179,7 @@ impl EtcdClient {
             (Err(status), Some(user)) if needs_login(&status) => {
                 let token = user.log_in(&self.members[member].channel, self.long_timeout()).await?;
                 let token = token.and_then(|token| token.as_bytes().try_into().ok());
-                *self.token.0.write().unwrap_or_else(PoisonError::into_inner) = token;
+                *self.token.0.write() = token;
                 Ok(timed().await??)
             }
             (response, _) => Ok(response?),

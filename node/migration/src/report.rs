@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::Mutex;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use storage::machine::Mirror;
 
@@ -76,7 +76,7 @@ impl ProgressPublisher<'_> {
             source_revision: follower.source_revision,
             source_keys: follower.rounds.total,
             last_error: follower.last_error.as_ref(),
-            clients: &self.clients.lock().expect("no thread panics with the lock"),
+            clients: &self.clients.lock(),
         });
     }
 }

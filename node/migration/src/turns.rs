@@ -1,11 +1,11 @@
 //! Coordinates concurrent `synod migrate` processes. Only the most recently started one replicates. The others stand
 //! by, and resume when it stops.
 
-use std::sync::Mutex;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 use client::admin::import::{CopyError, ImportStepSender};
+use parking_lot::Mutex;
 use status::KeyspaceStatus;
 use storage::machine::{CopyProgress, MirrorOrigin, MirrorRejection};
 
@@ -29,7 +29,7 @@ impl Migration<'_> {
             scope.spawn(move || {
                 while ended.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                     let now = self.clients();
-                    clients.lock().expect("no thread panics with the lock").clone_from(&now);
+                    clients.lock().clone_from(&now);
                 }
             });
             let mut report = ProgressPublisher {

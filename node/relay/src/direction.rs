@@ -1,14 +1,12 @@
 //! Applies delay, loss and partitions to the datagrams from one node to another.
 
 use std::{
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
-    },
+    sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     time::{Duration, Instant},
 };
 
 use base::random::{Random, random_u64};
+use parking_lot::Mutex;
 
 use super::shaper::{Bandwidth, TrafficShaper};
 
@@ -76,7 +74,7 @@ impl DirectedLink {
     }
 
     pub(super) fn set_jitter(&self, jitter: Duration) {
-        self.state().jitter = jitter;
+        self.state.lock().jitter = jitter;
     }
 
     pub(super) fn set_cut(&self, cut: bool) {
@@ -93,7 +91,7 @@ impl DirectedLink {
     }
 
     pub(super) fn set_bandwidth(&self, bandwidth: Option<Bandwidth>) {
-        self.state().line.set_bandwidth(bandwidth);
+        self.state.lock().line.set_bandwidth(bandwidth);
     }
 
     pub(super) fn traffic(&self) -> TrafficStats {
@@ -111,7 +109,7 @@ impl DirectedLink {
             self.dropped_cut.fetch_add(1, Ordering::Relaxed);
             return None;
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Some(sent) = state.line.send(now, length) else {
             self.overflowed.fetch_add(1, Ordering::Relaxed);
             return None;
@@ -131,10 +129,6 @@ impl DirectedLink {
         let due = state.latest.map_or(due, |latest| latest.max(due));
         state.latest = Some(due);
         Some(due + state.jitter.mul_f64(self.draw() as f64 / 2f64.powi(32)))
-    }
-
-    fn state(&self) -> MutexGuard<'_, LinkState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records that a datagram has left the relay. `sent` is whether the send succeeded.

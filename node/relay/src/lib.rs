@@ -46,13 +46,14 @@ use std::{
     io,
     net::{Ipv4Addr, SocketAddr, UdpSocket},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     thread::{self, JoinHandle},
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorum::NodeId;
 
 use direction::DirectedLink;
@@ -110,10 +111,7 @@ impl Relay {
         let thread = thread::Builder::new()
             .name(format!("relay-{from}-{to}"))
             .spawn(move || receiver.run())?;
-        self.receivers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push((address, thread));
+        self.receivers.lock().push((address, thread));
         Ok(address)
     }
 
@@ -158,7 +156,7 @@ impl Relay {
     }
 
     fn direction(&self, from: NodeId, to: NodeId) -> Arc<DirectedLink> {
-        let mut directions: MutexGuard<'_, _> = self.directions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut directions: MutexGuard<'_, _> = self.directions.lock();
         directions
             .entry((from, to))
             .or_insert_with(|| Arc::new(DirectedLink::new(MAX_IN_TRANSIT_BYTES)))
@@ -170,7 +168,7 @@ impl Drop for Relay {
     fn drop(&mut self) {
         self.stopping.store(true, Ordering::Release);
         self.schedule.stop();
-        let receivers = std::mem::take(&mut *self.receivers.lock().unwrap_or_else(PoisonError::into_inner));
+        let receivers = std::mem::take(&mut *self.receivers.lock());
         // An empty datagram wakes the receiver from its blocking read. If the send fails, the thread is not joined.
         if let Ok(waker) = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)) {
             for (address, thread) in receivers {

@@ -4,9 +4,11 @@ use std::{
     cmp::{Ordering, Reverse},
     collections::BinaryHeap,
     net::{SocketAddr, UdpSocket},
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Instant,
 };
+
+use parking_lot::{Condvar, Mutex};
 
 use super::direction::DirectedLink;
 
@@ -71,7 +73,7 @@ impl Ord for QueueEntry {
 
 impl DeliveryQueue {
     pub(super) fn push(&self, datagram: Datagram) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let number = state.next;
         state.next += 1;
         let first = state
@@ -86,7 +88,7 @@ impl DeliveryQueue {
     }
 
     pub(super) fn stop(&self) {
-        self.lock().stopping = true;
+        self.state.lock().stopping = true;
         self.changed.notify_one();
     }
 
@@ -103,7 +105,7 @@ impl DeliveryQueue {
 
     /// Waits for the next due datagrams and moves them to `due`; returns false once stopped.
     fn wait(&self, due: &mut Vec<Datagram>) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         loop {
             if state.stopping {
                 return false;
@@ -119,19 +121,10 @@ impl DeliveryQueue {
             if !due.is_empty() {
                 return true;
             }
-            state = match state.heap.peek().map(|Reverse(entry)| entry.datagram.due - now) {
-                Some(left) => {
-                    self.changed
-                        .wait_timeout(state, left)
-                        .unwrap_or_else(PoisonError::into_inner)
-                        .0
-                }
-                None => self.changed.wait(state).unwrap_or_else(PoisonError::into_inner),
-            };
+            match state.heap.peek().map(|Reverse(entry)| entry.datagram.due) {
+                Some(due) => _ = self.changed.wait_until(&mut state, due),
+                None => self.changed.wait(&mut state),
+            }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -7,11 +7,11 @@
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::failure::FatalError;
 use base::reserved_thread::ReservedThread;
+use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit, getuid};
 
 use crate::cgroup;
@@ -113,7 +113,7 @@ pub fn check_keyspace_limits(keyspaces: usize, files: usize) -> Result<(), Resou
     let needed = keyspaces * KEYSPACE_FILES + files + 2 * cached.reserve();
     if cached.free() >= needed + FILE_COUNT_MARGIN {
         // Counting for each keyspace would make a start take quadratic time. So add this one to the cached count.
-        if let Some((count, _)) = &mut *OTHER_FILES.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some((count, _)) = &mut *OTHER_FILES.lock() {
             *count += KEYSPACE_FILES + files;
         }
     } else {
@@ -149,7 +149,7 @@ pub fn check_start_limits() -> Result<(), FatalError> {
 fn probe_thread_limit(needed: usize) -> Option<usize> {
     // The most threads that the process has had during a probe. Concurrent probes would count each other's threads.
     static REACHED: Mutex<usize> = Mutex::new(0);
-    let mut reached = REACHED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut reached = REACHED.lock();
     let count_threads = || count_entries(Path::new("/proc/self/task"));
     if count_threads() + needed <= *reached {
         return None;
@@ -169,7 +169,7 @@ struct FileUsage {
 
 impl FileUsage {
     fn counted_within(age: Duration) -> FileUsage {
-        let mut others = OTHER_FILES.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut others = OTHER_FILES.lock();
         let connections = CONNECTIONS.load(Ordering::Relaxed);
         let limit = limit_of(Resource::Nofile).unwrap_or(usize::MAX);
         let others = match *others {

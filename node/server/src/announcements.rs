@@ -1,9 +1,10 @@
 //! The administrators' changes that this node has announced to its peers. See [`control::change_lock`].
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use control::change_lock::{Announcement, LockHistory};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// What a node tells its peers about its changes.
@@ -23,25 +24,21 @@ pub(crate) struct AnnouncementGuard(Announcements, Announcement);
 
 impl Announcements {
     pub(crate) fn report(&self) -> LockReport {
-        self.lock().clone()
+        self.0.lock().clone()
     }
 
     pub(crate) fn record_acquired(&self, announcement: &Announcement) {
-        self.lock().history.record(announcement.clone());
+        self.0.lock().history.record(announcement.clone());
     }
 
     pub(crate) fn add(&self, announcement: &Announcement) -> AnnouncementGuard {
-        self.lock().announced.insert(announcement.clone());
+        self.0.lock().announced.insert(announcement.clone());
         AnnouncementGuard(self.clone(), announcement.clone())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, LockReport> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for AnnouncementGuard {
     fn drop(&mut self) {
-        self.0.lock().announced.remove(&self.1);
+        self.0.0.lock().announced.remove(&self.1);
     }
 }

@@ -3,11 +3,12 @@
 //! Only a member with a finding repeats its report to the others, so a healthy cluster sends nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::clock::unix_time;
 use control::verdict::{TlsObservation, TlsReport};
+use parking_lot::Mutex;
 use quorum::{Member, NodeId};
 use tokio::time::Instant;
 
@@ -25,13 +26,14 @@ type Received = BTreeMap<NodeId, (Instant, TlsReport)>;
 
 impl TlsReports {
     pub(crate) fn insert(&self, node: NodeId, report: TlsReport) {
-        self.lock().insert(node, (Instant::now(), report));
+        self.0.lock().insert(node, (Instant::now(), report));
     }
 
     /// Drops old reports. That of a disconnected member stays, because an expired certificate may be the cause.
     pub(crate) fn expire(&self, members: &[Member], connected: &BTreeSet<NodeId>) {
         let is_down = |node: &NodeId| !connected.contains(node) && members.iter().any(|member| member.node == *node);
-        self.lock()
+        self.0
+            .lock()
             .retain(|node, (at, _)| at.elapsed() < REPORT_MAX_AGE || is_down(node));
     }
 
@@ -39,14 +41,11 @@ impl TlsReports {
         TlsObservation {
             now: unix_time().as_secs().cast_signed(),
             reports: self
+                .0
                 .lock()
                 .iter()
                 .map(|(node, (_, report))| (*node, report.clone()))
                 .collect(),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Received> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -3,10 +3,11 @@
 //! Such a member repeats its report to all others, so a cluster whose zones are recorded sends nothing.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use control::verdict::ZoneReport;
+use parking_lot::Mutex;
 use quorum::NodeId;
 use tokio::time::Instant;
 
@@ -24,20 +25,16 @@ type Received = BTreeMap<NodeId, (Instant, ZoneReport)>;
 
 impl ZoneReports {
     pub(crate) fn insert(&self, node: NodeId, report: ZoneReport) {
-        self.lock().insert(node, (Instant::now(), report));
+        self.0.lock().insert(node, (Instant::now(), report));
     }
 
     /// Returns the reports that have not expired.
     pub(crate) fn list(&self) -> BTreeMap<NodeId, ZoneReport> {
-        let mut received = self.lock();
+        let mut received = self.0.lock();
         received.retain(|_, (at, _)| at.elapsed() < REPORT_MAX_AGE);
         received
             .iter()
             .map(|(node, (_, report))| (*node, report.clone()))
             .collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Received> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,12 +1,13 @@
 //! The listening side: accepts peers, reads their streams, and delivers their frames.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use base::audit::{Actor, Event, Outcome};
 use bytes::{Buf, Bytes};
+use parking_lot::Mutex;
 use quinn::{Connection, ConnectionError, Endpoint, ReadError, ReadExactError, RecvStream};
 use quorum::NodeId;
 use tokio::{
@@ -362,7 +363,7 @@ impl StreamReader {
         self.shared
             .check_cluster(hello.cluster_id)
             .map_err(StreamEnd::Rejected)?;
-        let parity = parities.lock().unwrap_or_else(PoisonError::into_inner)[class.index()].take();
+        let parity = parities.lock()[class.index()].take();
         // The receiver is gone if the peer has already opened a stream of this class.
         let parity = parity.ok_or(WireError::StreamKind(bytes[6]))?;
         if let Some(link) = self.shared.link(self.peer) {

@@ -1,12 +1,8 @@
 //! The transport's public handle, and the state that its tasks share.
 
-use std::{
-    collections::BTreeMap,
-    net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use prometheus::Registry;
 use quinn::{Connection, Endpoint};
 use quorum::NodeId;
@@ -143,7 +139,7 @@ impl Transport {
     /// Replaces the set of peers. New peers are dialled, and a changed address is used from the next connection
     /// attempt. A removed peer is kept as a guest for as long as it stays connected. Must be called within the runtime.
     pub fn set_peers(&self, peers: &[PeerAddress]) {
-        let mut links = self.shared.links.write().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.shared.links.write();
         let accepted = self.shared.accepted();
         let own = self.shared.settings.identity.node;
         for peer in peers.iter().filter(|peer| peer.node != own) {
@@ -174,7 +170,7 @@ impl Transport {
     /// too long. Even if the result is true, the frame is lost if the connection closes before it is sent.
     pub fn send(&self, to: NodeId, class: TrafficClass, frame: impl Into<Frame>) -> bool {
         let frame = frame.into();
-        let links = self.shared.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = self.shared.links.read();
         links
             .get(&to)
             .is_some_and(|running| running.link.send(class, frame, self.shared.settings.max_frame))
@@ -270,7 +266,7 @@ impl Transport {
             (quic::client_configs(&credentials)?, credentials.certificate()?),
             quic::server_config(settings, &credentials)?,
         );
-        *self.shared.client.write().unwrap_or_else(PoisonError::into_inner) = client;
+        *self.shared.client.write() = client;
         if let Some(endpoint) = self.shared.detours.endpoint() {
             endpoint.set_server_config(Some(quic::without_migration(server.clone())));
         }
@@ -306,7 +302,7 @@ impl Transport {
         self.shared.stopping.send_replace(true);
         self.shared.detours.shutdown(&self.shared).await;
         let tasks: Vec<RunningLink> = {
-            let mut links = self.shared.links.write().unwrap_or_else(PoisonError::into_inner);
+            let mut links = self.shared.links.write();
             std::mem::take(&mut *links).into_values().collect()
         };
         for running in tasks {
@@ -315,12 +311,7 @@ impl Transport {
                 abort.abort();
             }
         }
-        let endpoint = self
-            .shared
-            .endpoint
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let endpoint = self.shared.endpoint.lock().take();
         if let Some(endpoint) = endpoint {
             endpoint.close(quic::CLOSE_SHUTDOWN, b"shutting down");
             let _ = timeout(SHUTDOWN_TIMEOUT, endpoint.wait_idle()).await;
@@ -345,7 +336,7 @@ impl SharedState {
     /// Stores a peer's new inbound connection, and returns the previous one. A node that is not a configured peer
     /// becomes a guest.
     pub(super) fn register_inbound(self: &Arc<Self>, node: NodeId, connection: &Connection) -> Option<Connection> {
-        let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.links.write();
         let before = self.accepted().insert(node, connection.clone());
         links.entry(node).or_insert_with(|| {
             let address = connection.remote_address();
@@ -360,7 +351,7 @@ impl SharedState {
 
     /// Removes a peer's inbound connection. If the peer is a guest, also removes its link.
     pub(super) fn remove_inbound(&self, node: NodeId, connection: &Connection) {
-        let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.links.write();
         let mut accepted = self.accepted();
         let newest = accepted.get(&node).map(Connection::stable_id);
         if newest != Some(connection.stable_id()) {
@@ -377,12 +368,12 @@ impl SharedState {
 
     /// Returns the QUIC endpoint, or `None` after shutdown.
     pub(super) fn endpoint(&self) -> Option<Endpoint> {
-        self.endpoint.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.endpoint.lock().clone()
     }
 
     /// Returns the current configuration for dialling, and the certificate in it.
     pub(super) fn client(&self) -> (quic::ClientConfigs, NodeCertificate) {
-        self.client.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.client.read().clone()
     }
 
     /// Returns the certificate of a peer's latest inbound connection.
@@ -393,7 +384,7 @@ impl SharedState {
 
     /// Returns the link to a peer or guest.
     pub(super) fn link(&self, node: NodeId) -> Option<Arc<PeerLink>> {
-        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = self.links.read();
         links.get(&node).map(|running| running.link.clone())
     }
 
@@ -404,7 +395,7 @@ impl SharedState {
 
     /// Returns the links to all peers that are not guests.
     pub(super) fn members(&self) -> Vec<Arc<PeerLink>> {
-        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = self.links.read();
         let links = links.values().map(|running| &running.link);
         links.filter(|link| !link.is_guest()).cloned().collect()
     }
@@ -417,7 +408,7 @@ impl SharedState {
 
     /// Locks and returns the inbound connections.
     pub(super) fn accepted(&self) -> MutexGuard<'_, BTreeMap<NodeId, Connection>> {
-        self.accepted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.accepted.lock()
     }
 
     /// Returns this node's hello for a stream of this kind.

@@ -13,13 +13,14 @@ use std::{
     collections::BTreeMap,
     pin::pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use futures_util::{FutureExt, future::OptionFuture};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use quinn::{Connection, ConnectionError, Endpoint, SendStream};
 use quorum::NodeId;
 use tokio::{
@@ -232,16 +233,16 @@ impl PeerLink {
 
     /// Returns the forwarder of the outbound connection, even if that connection is silent.
     pub(super) fn forwarder(&self) -> Option<NodeId> {
-        self.outbound().as_ref()?.forwarder
+        self.outbound.lock().as_ref()?.forwarder
     }
 
     /// Returns the route of the outbound connection.
     pub(super) fn route(&self) -> Option<Route> {
-        self.outbound().as_ref().map(OutboundConnection::route)
+        self.outbound.lock().as_ref().map(OutboundConnection::route)
     }
 
     pub(super) fn configured_address(&self) -> Option<String> {
-        self.configured.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.configured.lock().clone()
     }
 
     pub(super) fn is_connected(&self) -> bool {
@@ -249,21 +250,21 @@ impl PeerLink {
     }
 
     pub(super) fn round_trip(&self) -> Option<Duration> {
-        let outbound = self.outbound();
+        let outbound = self.outbound.lock();
         let outbound = outbound.as_ref()?;
         Some(outbound.recent_round_trips.limit(outbound.connection.rtt()))
     }
 
     pub(super) fn outbound_connection(&self) -> Option<Connection> {
-        Some(self.outbound().as_ref()?.connection.clone())
+        Some(self.outbound.lock().as_ref()?.connection.clone())
     }
 
     pub(super) fn min_round_trip(&self) -> Option<Duration> {
-        Some(self.outbound().as_ref()?.connection.stats().path.min_rtt)
+        Some(self.outbound.lock().as_ref()?.connection.stats().path.min_rtt)
     }
 
     pub(super) fn wire_version(&self) -> Option<u16> {
-        self.outbound().as_ref().map(|outbound| outbound.version)
+        self.outbound.lock().as_ref().map(|outbound| outbound.version)
     }
 
     pub(super) fn last_wire_version(&self) -> Option<u16> {
@@ -271,7 +272,7 @@ impl PeerLink {
     }
 
     pub(super) fn dial_failure(&self) -> MutexGuard<'_, Option<DialFailure>> {
-        self.dial_failure.lock().unwrap_or_else(PoisonError::into_inner)
+        self.dial_failure.lock()
     }
 
     pub(super) fn reports_revocation(&self) -> bool {
@@ -280,7 +281,7 @@ impl PeerLink {
 
     /// Changes the configured address. `None` turns the peer into a guest.
     pub(super) fn set_address(&self, address: Option<&str>) {
-        let mut configured = self.configured.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut configured = self.configured.lock();
         if configured.as_deref() != address {
             *configured = address.map(str::to_owned);
             self.retry.notify_one();
@@ -289,7 +290,7 @@ impl PeerLink {
 
     /// Returns whether the peer is a guest.
     pub(super) fn is_guest(&self) -> bool {
-        self.configured.lock().unwrap_or_else(PoisonError::into_inner).is_none()
+        self.configured.lock().is_none()
     }
 
     /// Stops the link's task.
@@ -301,7 +302,7 @@ impl PeerLink {
     /// without waiting for the backoff. An outbound connection to an earlier process of the peer is closed, because
     /// QUIC would notice that it is dead only after the idle timeout.
     pub(super) fn peer_is_alive(&self, incarnation: u64, is_direct: bool) {
-        match &*self.outbound() {
+        match &*self.outbound.lock() {
             Some(outbound) if outbound.incarnation != incarnation => {
                 outbound.connection.close(CLOSE_REPLACED, b"the peer has restarted");
             }
@@ -317,7 +318,7 @@ impl PeerLink {
             () = self.stay_connected(&shared) => {}
             () = self.keep_extra_detours(&shared) => {}
             () = self.removed.notified() => {
-                if let Some(outbound) = self.outbound().take() {
+                if let Some(outbound) = self.outbound.lock().take() {
                     outbound.connection.close(CLOSE_SHUTDOWN, b"no longer a peer");
                 }
                 self.disconnect();
@@ -348,7 +349,7 @@ impl PeerLink {
     /// Makes `outbound` the link's connection.
     fn publish(&self, outbound: &OutboundConnection) {
         self.last_version.store(outbound.version, Ordering::Relaxed);
-        *self.outbound() = Some(outbound.clone());
+        *self.outbound.lock() = Some(outbound.clone());
         self.connected.store(true, Ordering::Release);
         self.set_state(outbound.state());
         self.record_reconnection();
@@ -510,7 +511,7 @@ impl PeerLink {
     /// Drops the connection and all queued frames.
     fn disconnect(&self) {
         self.connected.store(false, Ordering::Release);
-        *self.outbound() = None;
+        *self.outbound.lock() = None;
         self.metrics.up.set(0);
         self.metrics.rtt.set(0.0);
         self.set_state(LinkState::Down);
@@ -532,9 +533,5 @@ impl PeerLink {
         {
             warn!(peer = self.node.0, %error, suppressed, "connection to peer lost, reconnecting");
         }
-    }
-
-    fn outbound(&self) -> MutexGuard<'_, Option<OutboundConnection>> {
-        self.outbound.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -16,11 +16,11 @@ use std::{
     collections::BTreeMap,
     io::{self, ErrorKind},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 use quorum::NodeId;
 use socket2::SockRef;
 use tokio::{
@@ -148,7 +148,7 @@ impl PortProbe {
 
     /// Sends a probe if the peer has stopped responding. `received` is the number of bytes received from it so far.
     pub(super) fn before_write(&self, received: u64, round_trip: impl FnOnce() -> Duration) {
-        let mut unanswered = self.unanswered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unanswered = self.unanswered.lock();
         let is_silent = unanswered.record_write(Instant::now(), received, round_trip);
         drop(unanswered);
         if is_silent {

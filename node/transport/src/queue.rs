@@ -2,11 +2,9 @@
 //!
 //! The lock is a normal mutex, held for a few instructions and never across an await. Senders wake the writer only if it sleeps.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::VecDeque;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{QueueLimits, frames::Frame};
@@ -60,7 +58,7 @@ impl FrameQueue {
     /// sent.
     pub(super) fn push(&self, frame: impl Into<Frame>) -> PushOutcome {
         let frame = frame.into();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.phase != QueuePhase::Open {
             return PushOutcome::Closed;
         }
@@ -82,12 +80,12 @@ impl FrameQueue {
 
     /// Starts accepting frames, once there is a connection.
     pub(super) fn open(&self) {
-        self.lock().phase = QueuePhase::Open;
+        self.state.lock().phase = QueuePhase::Open;
     }
 
     /// Stops accepting frames. [`FrameQueue::drain`] returns false once the queue is empty.
     pub(super) fn finish(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.phase == QueuePhase::Open {
             state.phase = QueuePhase::Draining;
         }
@@ -97,7 +95,7 @@ impl FrameQueue {
 
     /// Stops accepting frames, drops the queued ones, and returns their number.
     pub(super) fn close(&self) -> usize {
-        let dropped = std::mem::take(&mut *self.lock());
+        let dropped = std::mem::take(&mut *self.state.lock());
         self.ready.notify_one();
         dropped.frames.len()
     }
@@ -105,7 +103,7 @@ impl FrameQueue {
     /// Returns whether the queue has overflowed and is now empty again. In that case, clears the overflow flag, so that
     /// frames are accepted again.
     pub(super) fn take_recovered(&self) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.frames.is_empty() && std::mem::take(&mut state.overrun)
     }
 
@@ -114,7 +112,7 @@ impl FrameQueue {
     pub(super) async fn drain(&self, batch: &mut Vec<Frame>, bytes: usize) -> bool {
         loop {
             {
-                let mut state = self.lock();
+                let mut state = self.state.lock();
                 let (mut taken, before) = (0, batch.len());
                 while taken < bytes {
                     let Some(frame) = state.frames.pop_front() else { break };
@@ -134,10 +132,6 @@ impl FrameQueue {
             // The logs of several keyspaces may send at the same moment. Yield, so that their frames can share packets.
             tokio::task::yield_now().await;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,10 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use quinn::ConnectionError;
 use quorum::NodeId;
 
@@ -163,7 +163,7 @@ impl LogRateLimiter {
     /// Decides whether a line should be logged. If so, returns the number of lines that were suppressed since the last
     /// logged line. Otherwise, returns `None`.
     pub(super) fn admit(&self, key: &str, now: Instant) -> Option<u64> {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         let Some(repeat) = seen.get_mut(key) else {
             seen.insert(
                 key.to_owned(),

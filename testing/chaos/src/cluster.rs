@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Output;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use client::connection::http1;
 use layout::{ClusterLayout, NodeLayout};
+use parking_lot::{Mutex, MutexGuard};
 use quorum::NodeId;
 use relay::Relay;
 use serde::de::DeserializeOwned;
@@ -92,7 +92,7 @@ impl Cluster {
 
     pub(crate) fn process(&self, node: NodeId) -> MutexGuard<'_, NodeProcess> {
         let place = node.0 as usize - 1;
-        self.processes[place].lock().unwrap_or_else(PoisonError::into_inner)
+        self.processes[place].lock()
     }
 
     /// Starts a node's process.
@@ -348,7 +348,7 @@ impl Target for Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for process in &self.processes {
-            process.lock().unwrap_or_else(PoisonError::into_inner).shut_down();
+            process.lock().shut_down();
         }
     }
 }

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{PoisonError, RwLock, RwLockWriteGuard};
 use std::time::{Duration, Instant};
+
+use parking_lot::{RwLock, RwLockWriteGuard};
 
 /// The timeout for every wait in these tests.
 const TEST_TIMEOUT: Duration = Duration::from_secs(600);
@@ -13,7 +14,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(600);
 static MACHINE: RwLock<()> = RwLock::new(());
 
 fn serialize_tests() -> RwLockWriteGuard<'static, ()> {
-    MACHINE.write().unwrap_or_else(PoisonError::into_inner)
+    MACHINE.write()
 }
 
 fn chaos(arguments: &[&str]) -> Command {
@@ -154,7 +155,7 @@ mod sabotage_is_detected {
 
 /// Asserts that a kind of sabotage is reported as a violation of one of these properties.
 fn assert_detected(kind: &str, properties: &[&str]) {
-    let _shared = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
+    let _shared = MACHINE.read();
     // Only rounds with an odd seed have keyspaces other than `default`.
     let seed = if matches!(kind, "lost-tenant-key" | "early-backup") {
         "1"

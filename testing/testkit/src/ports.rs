@@ -7,7 +7,8 @@ use std::collections::VecDeque;
 use std::io;
 use std::net::{TcpListener, UdpSocket};
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// This range is below the ports of the demo, and below the kernel's ephemeral range, from which any socket takes ports.
 const PORTS: Range<u16> = 10_000..15_000;
@@ -18,7 +19,7 @@ const MAX_RESERVED_BLOCKS: usize = 8;
 /// Returns a port that is free for TCP and UDP. A port is reused only after all others have been handed out.
 pub fn try_free_port() -> io::Result<u16> {
     static STATE: Mutex<(u16, VecDeque<UdpSocket>)> = Mutex::new((PORTS.start, VecDeque::new()));
-    let (next, reserved) = &mut *STATE.lock().unwrap_or_else(PoisonError::into_inner);
+    let (next, reserved) = &mut *STATE.lock();
     for _ in PORTS {
         let port = if PORTS.contains(next) { *next } else { PORTS.start };
         *next = port + 1;

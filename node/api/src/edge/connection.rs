@@ -10,8 +10,8 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use hyper::rt::Executor;
 use hyper::server::conn::http2;
 use hyper::service::Service;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::body::Body;
 
@@ -139,14 +140,13 @@ struct RequestQueue(Arc<Mutex<Vec<Request>>>);
 
 impl RequestQueue {
     fn take(&self) -> Vec<Request> {
-        // The vector stays valid if another thread panicked while holding the lock.
-        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.0.lock())
     }
 }
 
 impl<F: Future<Output = ()> + Send + 'static> Executor<F> for RequestQueue {
     fn execute(&self, request: F) {
-        let mut arrivals = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut arrivals = self.0.lock();
         arrivals.push(Box::pin(request));
     }
 }

@@ -6,10 +6,11 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
+use parking_lot::Mutex;
 use tokio::io::AsyncWrite;
 
 /// The bytes that wait for the next flush. Each HTTP/1.1 request has a clone as an extension.
@@ -17,16 +18,12 @@ use tokio::io::AsyncWrite;
 pub(crate) struct RawOutput(Arc<Mutex<Bytes>>);
 
 impl RawOutput {
-    fn pending(&self) -> MutexGuard<'_, Bytes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Resolves when the socket has taken `bytes`. Only the response's body may call this, in the connection's task.
     pub(super) async fn write(&self, bytes: Bytes) {
-        *self.pending() = bytes;
+        *self.0.lock() = bytes;
         tokio::task::yield_now().await;
 
-        let is_written = || self.pending().is_empty();
+        let is_written = || self.0.lock().is_empty();
         poll_fn(|_| if is_written() { Poll::Ready(()) } else { Poll::Pending }).await;
     }
 
@@ -36,7 +33,7 @@ impl RawOutput {
         socket: &mut (impl AsyncWrite + Unpin),
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
-        let mut pending = self.pending();
+        let mut pending = self.0.lock();
         while !pending.is_empty() {
             match ready!(Pin::new(&mut *socket).poll_write(cx, &pending))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),

@@ -5,11 +5,12 @@
 //! the request's body is admitted. hyper hides stream ids, so the fast path adds the id to each request as a header.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use http::HeaderMap;
 use hyper::body::{Body, Frame, SizeHint};
+use parking_lot::Mutex;
 
 /// The window of a stream until it is opened. This is HTTP/2's default, which clients use before they get any settings.
 pub(super) const INITIAL_WINDOW: u32 = 65_535;
@@ -23,7 +24,7 @@ pub(crate) struct WindowUpdates(Arc<Mutex<Vec<u32>>>);
 
 impl WindowUpdates {
     pub(super) fn take(&self) -> Vec<u32> {
-        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.0.lock())
     }
 
     /// Returns the window of a request, and removes the header. A client's own header of that name comes earlier.
@@ -52,11 +53,7 @@ pub(super) struct StreamWindow {
 
 impl StreamWindow {
     pub(super) fn open(self) {
-        self.updates
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(self.stream);
+        self.updates.0.lock().push(self.stream);
     }
 }
 
@@ -70,7 +67,7 @@ impl SharedWindow {
     }
 
     pub(super) fn take(&self) -> Option<StreamWindow> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 }
 

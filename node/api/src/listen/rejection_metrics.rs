@@ -1,8 +1,9 @@
 //! Counts rejected connections, and limits how often they are logged.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
 
 /// The maximum number of rejections that a port logs per [`LOG_WINDOW`].
@@ -85,7 +86,7 @@ impl RejectionCounter {
     /// log line.
     pub fn count(&self, why: RejectReason) -> Option<u64> {
         self.counters[why as usize].inc();
-        let mut log_window = self.log_window.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut log_window = self.log_window.lock();
         let quiet = log_window.started_at.map_or(LOG_WINDOW, |first| first.elapsed());
         if quiet >= LOG_WINDOW {
             (log_window.lines, log_window.started_at) = (0, Some(Instant::now()));

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError, RwLock};
 
+use parking_lot::{Mutex, RwLock};
 use settings::join::write_atomically;
 
 use super::TlsError;
@@ -16,7 +16,7 @@ use super::TlsError;
 /// The file in the data directory, with one keyspace per line.
 pub const TENANTS_FILE: &str = "tenants.txt";
 
-/// The list, and its file. The sets stay valid after a panic, so poisoning is ignored.
+/// The list, and its file.
 #[derive(Debug)]
 pub(super) struct TenantList {
     data_dir: PathBuf,
@@ -46,19 +46,16 @@ impl TenantList {
     }
 
     pub(super) fn names(&self) -> BTreeSet<String> {
-        self.names.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.names.read().clone()
     }
 
     pub(super) fn contains(&self, keyspace: &str) -> bool {
-        self.names
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains(keyspace)
+        self.names.read().contains(keyspace)
     }
 
     /// Adds or removes a keyspace, in memory only.
     pub(super) fn set(&self, keyspace: &str, is_listed: bool) {
-        let mut names = self.names.write().unwrap_or_else(PoisonError::into_inner);
+        let mut names = self.names.write();
         if is_listed {
             names.insert(keyspace.to_owned());
         } else {
@@ -68,7 +65,7 @@ impl TenantList {
 
     /// Writes the file if the list has changed.
     pub(super) fn persist(&self) -> Result<(), TlsError> {
-        let mut persisted = self.persisted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut persisted = self.persisted.lock();
         let names = self.names();
         if *persisted != names {
             let text: String = names.iter().flat_map(|name| [name, "\n"]).collect();

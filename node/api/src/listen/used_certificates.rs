@@ -1,9 +1,10 @@
 //! The certificates that a port and its clients use, so that the node can warn before they expire.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 use tokio::time::Instant;
 
@@ -50,7 +51,7 @@ impl ClientCertificates {
         certificate: &CertificateDer<'static>,
         expires_at: i64,
     ) -> Arc<()> {
-        let mut clients = self.lock();
+        let mut clients = self.0.lock();
         let client = clients.entry((tenant, name, expires_at)).or_insert_with(|| Client {
             certificate: Arc::new(certificate.clone()),
             last_seen: Instant::now(),
@@ -68,7 +69,7 @@ impl ClientCertificates {
     }
 
     pub(super) fn list(&self) -> Vec<Arc<CertificateDer<'static>>> {
-        let mut clients = self.lock();
+        let mut clients = self.0.lock();
         clients.retain(|_, client| {
             if Arc::strong_count(&client.connections) > 1 {
                 client.last_seen = Instant::now();
@@ -86,9 +87,5 @@ impl ClientCertificates {
             clients.remove(key);
         }
         clients.values().map(|client| client.certificate.clone()).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Clients> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -5,7 +5,9 @@
 //! problem in one keyspace would make load balancers remove the node for the clients of all keyspaces.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::{CheckResult, ProbeError};
 
@@ -16,22 +18,22 @@ pub struct StartingKeyspaces(Arc<Mutex<BTreeSet<String>>>);
 impl StartingKeyspaces {
     /// Makes readiness wait for this keyspace.
     pub fn add(&self, name: &str) {
-        self.names().insert(name.to_owned());
+        self.0.lock().insert(name.to_owned());
     }
 
     /// Whether readiness waits for this keyspace.
     pub fn has(&self, name: &str) -> bool {
-        self.names().contains(name)
+        self.0.lock().contains(name)
     }
 
     /// Keeps waiting only for the keyspaces that are still starting.
     pub fn retain(&self, is_starting: impl Fn(&str) -> bool) {
-        self.names().retain(|name| is_starting(name));
+        self.0.lock().retain(|name| is_starting(name));
     }
 
     /// Runs the `keyspaces` check of `/readyz`.
     pub fn check(&self) -> CheckResult {
-        let names = self.names();
+        let names = self.0.lock();
         let result = match names.first() {
             None => Ok(()),
             Some(first) => Err(ProbeError::KeyspacesOpening {
@@ -40,9 +42,5 @@ impl StartingKeyspaces {
             }),
         };
         ("keyspaces", result)
-    }
-
-    fn names(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

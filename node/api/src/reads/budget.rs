@@ -12,10 +12,11 @@ mod unsent;
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prometheus::IntGauge;
 use storage::machine::Revision;
 use storage::memory::MemoryAccount;
@@ -63,10 +64,6 @@ pub(crate) struct EvictedError {
 
 type ResponseLedger = Ledger<(ClientBudget, oneshot::Sender<Reservation>)>;
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// The memory for the responses of all keyspaces of a node.
 pub struct ResponseMemory {
     account: Arc<MemoryAccount>,
@@ -99,7 +96,7 @@ impl ResponseMemory {
 
     /// Changes the ledger, and wakes the waiters for which it then has room.
     fn update<T>(&self, change: impl FnOnce(&mut ResponseLedger) -> T) -> T {
-        let (mut ledger, limit) = (lock(&self.ledger), self.limit());
+        let (mut ledger, limit) = (self.ledger.lock(), self.limit());
         ledger.set_capacity(limit - limit / SMALL_RESPONSES_DIVISOR);
         let result = change(&mut ledger);
         let admitted = ledger.admit_waiters();
@@ -119,15 +116,15 @@ impl ResponseMemory {
 
     /// Frees the overflow slot for an applied write that has `waited`, if a read has that slot.
     fn preempt_read(&self, waited: Duration) {
-        let responses: Vec<_> = lock(&self.evictable).iter().filter_map(Weak::upgrade).collect();
+        let responses: Vec<_> = self.evictable.lock().iter().filter_map(Weak::upgrade).collect();
         for response in responses {
-            lock(&response.state).preempt(waited);
+            response.state.lock().preempt(waited);
         }
     }
 
     fn evict_stalled(&self) {
         {
-            let mut last = lock(&self.last_eviction);
+            let mut last = self.last_eviction.lock();
             if last.elapsed() < EVICTION_INTERVAL {
                 return;
             }
@@ -135,11 +132,11 @@ impl ResponseMemory {
         }
         // The limit may have been raised.
         self.update(|_| ());
-        let mut responses: Vec<_> = lock(&self.evictable).iter().filter_map(Weak::upgrade).collect();
+        let mut responses: Vec<_> = self.evictable.lock().iter().filter_map(Weak::upgrade).collect();
         // All stalled connections are marked first, so that none of them gets the released memory.
-        responses.retain(|response| lock(&response.state).evict_if_stalled());
+        responses.retain(|response| response.state.lock().evict_if_stalled());
         for response in responses {
-            lock(&response.state).reservation.shrink_to(0);
+            response.state.lock().reservation.shrink_to(0);
         }
     }
 }
@@ -404,7 +401,7 @@ impl Reservation {
         let memory = self.placement.map(|_| self.client.budget.memory.clone());
         let response = UnsentResponse::new(chunks, self);
         if let Some(memory) = memory {
-            let mut evictable = lock(&memory.evictable);
+            let mut evictable = memory.evictable.lock();
             if evictable.len() == evictable.capacity() {
                 evictable.retain(|response| response.strong_count() > 0);
             }

@@ -1,7 +1,7 @@
 //! Carries encoded messages past tonic, which would otherwise encode them again and buffer them outside the budget.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{BoxStream, StreamExt, empty};
 use http::HeaderMap;
 use hyper::body::{Body, Frame};
+use parking_lot::Mutex;
 use tonic::{Response, Status};
 
 use super::budget::{EvictedError, UnsentResponse};
@@ -44,9 +45,7 @@ pub(crate) fn encoded_stream<T: Send + 'static>(messages: MessageStream) -> Resp
 pub(crate) fn use_encoded_body(mut response: http::Response<tonic::body::Body>) -> http::Response<tonic::body::Body> {
     let extensions = response.extensions_mut();
     let current = extensions.remove().map(|EncodedMessage(message)| message);
-    let rest = extensions
-        .remove()
-        .and_then(|EncodedStream(rest)| rest.lock().unwrap_or_else(PoisonError::into_inner).take());
+    let rest = extensions.remove().and_then(|EncodedStream(rest)| rest.lock().take());
     if current.is_none() && rest.is_none() {
         return response;
     }
@@ -75,7 +74,7 @@ pub(crate) fn encoded_bytes<T>(response: &Response<T>) -> Option<usize> {
 /// Makes an encoded stream call `inspect` with the size of each message, and with `None` for its error.
 pub(crate) fn inspect_stream<T>(response: &mut Response<T>, inspect: impl Fn(Option<usize>) + Send + 'static) {
     if let Some(EncodedStream(messages)) = response.extensions().get() {
-        let mut messages = messages.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut messages = messages.lock();
         *messages = messages.take().map(|messages| {
             messages
                 .inspect(move |message| inspect(message.as_ref().ok().map(|message| message.queued_bytes())))

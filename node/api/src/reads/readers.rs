@@ -7,12 +7,13 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
 use base::worker::lower_thread_priority;
 use engine::metrics::ApiMetrics;
+use parking_lot::{Condvar, Mutex};
 use storage::machine::StillWanted;
 use tokio::sync::oneshot;
 use tokio::time::timeout_at;
@@ -70,7 +71,7 @@ impl ReaderPool {
 
     /// Returns whether a read would start at once.
     pub(crate) fn has_free_thread(&self) -> bool {
-        let queue = self.pool.queue();
+        let queue = self.pool.queue.lock();
         queue.waiting.len() + queue.threads.len() < queue.idle + *MAX_THREADS
     }
 
@@ -110,7 +111,7 @@ impl ReaderPool {
 impl Drop for ReaderPool {
     /// Joins all threads, so that no read keeps the state open afterwards.
     fn drop(&mut self) {
-        let mut queue = self.pool.queue();
+        let mut queue = self.pool.queue.lock();
         queue.closed = true;
         let (threads, waiting) = (std::mem::take(&mut queue.threads), std::mem::take(&mut queue.waiting));
         drop(queue);
@@ -124,13 +125,8 @@ impl Drop for ReaderPool {
 }
 
 impl PoolState {
-    fn queue(&self) -> MutexGuard<'_, ReadQueue> {
-        // No code under this lock can leave the data inconsistent.
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn submit(self: &Arc<PoolState>, read: ReadJob) -> Result<(), ReaderPoolError> {
-        let mut queue = self.queue();
+        let mut queue = self.queue.lock();
         if queue.waiting.len() >= MAX_WAITERS {
             return Err(ReaderPoolError::QueueFull);
         }
@@ -157,7 +153,7 @@ impl PoolState {
 
     fn run_worker(&self) {
         lower_thread_priority();
-        let mut queue = self.queue();
+        let mut queue = self.queue.lock();
         while !queue.closed {
             if let Some(read) = queue.waiting.pop_front() {
                 drop(queue);
@@ -165,10 +161,10 @@ impl PoolState {
                 if catch_unwind(AssertUnwindSafe(read)).is_err() {
                     error!("client read panicked");
                 }
-                queue = self.queue();
+                queue = self.queue.lock();
             } else {
                 queue.idle += 1;
-                queue = self.wakeup.wait(queue).unwrap_or_else(PoisonError::into_inner);
+                self.wakeup.wait(&mut queue);
                 queue.idle -= 1;
             }
         }

@@ -5,12 +5,13 @@
 
 use std::future::ready;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::random::random_u64;
 use engine::leases::find_outdated_member;
 use futures_util::stream::{Stream, StreamExt};
+use parking_lot::Mutex;
 use proto::etcdserverpb::lease_server::Lease;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
@@ -172,7 +173,7 @@ impl Api {
 
     async fn authorize_keep_alive(&self, auth: &Mutex<StreamAuth>, id: i64) -> Result<(), Status> {
         let user = {
-            let mut auth = auth.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut auth = auth.lock();
             auth.check()?;
             auth.non_root_user()
         };

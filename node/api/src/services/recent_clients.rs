@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// How long a client counts as recent after its last call.
 const RECENT_WINDOW: Duration = Duration::from_secs(60);
@@ -18,7 +20,7 @@ pub struct RecentClients(Arc<Mutex<BTreeMap<IpAddr, Instant>>>);
 
 impl RecentClients {
     pub(crate) fn record(&self, client: IpAddr) {
-        let mut calls = self.calls();
+        let mut calls = self.0.lock();
         if calls.len() < MAX_CLIENTS || calls.contains_key(&client) {
             calls.insert(client, Instant::now());
         }
@@ -27,12 +29,8 @@ impl RecentClients {
     /// Returns the addresses of the clients that called within the last minute.
     #[must_use]
     pub fn addresses(&self) -> Vec<IpAddr> {
-        let mut calls = self.calls();
+        let mut calls = self.0.lock();
         calls.retain(|_, last| last.elapsed() < RECENT_WINDOW);
         calls.keys().copied().collect()
-    }
-
-    fn calls(&self) -> MutexGuard<'_, BTreeMap<IpAddr, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -6,8 +6,8 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// A line of `/etc/fstab` or `/proc/self/mounts`.
@@ -72,7 +72,7 @@ impl MountCheck {
                 "{point} is in /etc/fstab, but it is not mounted: mount it"
             )));
         }
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         if let (None, Some(record)) = (&*known, &self.record) {
             *known = serde_json::from_str(&read_or_empty(record)?).ok();
         }

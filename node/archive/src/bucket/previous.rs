@@ -1,7 +1,8 @@
 //! The objects at an archive's previous URL.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Bucket;
 
@@ -20,8 +21,7 @@ impl PreviousBucket {
     }
 
     pub(super) fn keys(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        // No code under this lock can leave the data inconsistent.
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
+        self.keys.lock()
     }
 }
 

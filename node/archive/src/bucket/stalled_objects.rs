@@ -1,9 +1,9 @@
 //! Remembers the objects whose reads have stalled, because each further attempt takes a whole timeout (H9).
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 const MAX_OBJECTS: usize = 1024;
@@ -15,7 +15,7 @@ pub(crate) struct StalledObjects(Mutex<BTreeMap<String, Instant>>);
 impl StalledObjects {
     /// Records a stall, after which the object is not read for `pause`. Returns whether its previous read stalled too.
     pub(crate) fn record(&self, key: &str, pause: Duration) -> bool {
-        let mut objects = self.lock();
+        let mut objects = self.0.lock();
         if objects.len() >= MAX_OBJECTS && !objects.contains_key(key) {
             objects.pop_first();
         }
@@ -23,16 +23,11 @@ impl StalledObjects {
     }
 
     pub(crate) fn is_paused(&self, key: &str) -> bool {
-        self.lock().get(key).is_some_and(|until| Instant::now() < *until)
+        self.0.lock().get(key).is_some_and(|until| Instant::now() < *until)
     }
 
     /// Forgets an object that was read or replaced.
     pub(crate) fn forget(&self, key: &str) {
-        self.lock().remove(key);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
-        // No code under this lock can leave the data inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().remove(key);
     }
 }

@@ -12,11 +12,12 @@ mod schedule;
 mod tests;
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Condvar, Mutex};
 use tracing::{Span, warn};
 
 use schedule::{Schedule, Ticket};
@@ -111,7 +112,7 @@ impl TaskPool {
             is_cancelled: AtomicBool::new(false),
             next_step: Mutex::new(None),
         });
-        let mut next_step = lock(&task.next_step);
+        let mut next_step = task.next_step.lock();
         *next_step = Some((Box::new(step), self.shared().schedule(&task, delay)));
         drop(next_step);
         let pool = self.clone();
@@ -125,7 +126,7 @@ impl TaskPool {
 
 impl Drop for PoolOwner {
     fn drop(&mut self) {
-        lock(&self.0.state).is_closed = true;
+        self.0.state.lock().is_closed = true;
         self.0.wake_timer.notify_all();
         self.0.wake_worker.notify_all();
     }
@@ -135,16 +136,16 @@ impl Drop for TaskHandle {
     fn drop(&mut self) {
         // Without this flag, a task that never pauses could keep taking its lock first.
         self.task.is_cancelled.store(true, Ordering::Relaxed);
-        let next_step = lock(&self.task.next_step).take();
+        let next_step = self.task.next_step.lock().take();
         if let Some((_, ticket)) = &next_step {
-            lock(&self.pool.shared().state).schedule.remove(*ticket);
+            self.pool.shared().state.lock().schedule.remove(*ticket);
         }
     }
 }
 
 impl SharedPool {
     fn schedule(&self, task: &Arc<Task>, delay: Duration) -> Ticket {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let ticket = state.schedule.insert(task.clone(), Instant::now(), delay);
         if state.timer_deadline.is_none_or(|deadline| ticket.due < deadline) {
             self.wake_timer.notify_one();
@@ -155,7 +156,7 @@ impl SharedPool {
     /// Wakes a worker when a step is due, and adds workers if all are busy.
     fn run_timer(self: Arc<Self>) {
         let (mut last_growth, mut has_warned) = (Instant::now(), false);
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         while !state.is_closed {
             let now = Instant::now();
             state.timer_deadline = match state.schedule.first_due() {
@@ -170,33 +171,30 @@ impl SharedPool {
                             warn!(pool = self.name, %error, "cannot start a thread, background work is delayed");
                         }
                         (last_growth, has_warned) = (Instant::now(), added.is_err());
-                        state = lock(&self.state);
+                        state = self.state.lock();
                         continue;
                     }
                     Some(now + RECHECK_INTERVAL)
                 }
                 later => later,
             };
-            state = match state.timer_deadline {
-                Some(deadline) => {
-                    let woken = self.wake_timer.wait_timeout(state, deadline - now);
-                    woken.unwrap_or_else(PoisonError::into_inner).0
-                }
-                None => self.wake_timer.wait(state).unwrap_or_else(PoisonError::into_inner),
-            };
+            match state.timer_deadline {
+                Some(deadline) => _ = self.wake_timer.wait_until(&mut state, deadline),
+                None => self.wake_timer.wait(&mut state),
+            }
         }
     }
 
     fn add_worker(self: &Arc<Self>) -> io::Result<()> {
-        lock(&self.state).idle_workers += 1;
+        self.state.lock().idle_workers += 1;
         let pool = self.clone();
         let worker = thread::Builder::new().name(self.name.to_owned());
         let started = worker.spawn(move || pool.run_worker());
-        started.map(drop).inspect_err(|_| lock(&self.state).idle_workers -= 1)
+        started.map(drop).inspect_err(|_| self.state.lock().idle_workers -= 1)
     }
 
     fn run_worker(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         while !state.is_closed {
             let now = Instant::now();
             if let Some(task) = state.schedule.pop_due(now) {
@@ -204,7 +202,7 @@ impl SharedPool {
                 state.running_since.push(now);
                 drop(state);
                 self.run_step(&task);
-                state = lock(&self.state);
+                state = self.state.lock();
                 state.idle_workers += 1;
                 if let Some(index) = state.running_since.iter().rposition(|since| *since == now) {
                     state.running_since.swap_remove(index);
@@ -212,7 +210,7 @@ impl SharedPool {
             } else if state.idle_workers > MAX_IDLE_WORKERS {
                 break;
             } else {
-                state = self.wake_worker.wait(state).unwrap_or_else(PoisonError::into_inner);
+                self.wake_worker.wait(&mut state);
             }
         }
         state.idle_workers -= 1;
@@ -222,7 +220,7 @@ impl SharedPool {
         if task.is_cancelled.load(Ordering::Relaxed) {
             return;
         }
-        let mut next_step = lock(&task.next_step);
+        let mut next_step = task.next_step.lock();
         let Some((step, ticket)) = &mut *next_step else { return };
         match task.span.in_scope(step) {
             Some(delay) => *ticket = self.schedule(task, delay),
@@ -238,9 +236,4 @@ impl PoolState {
         let stuck = self.running_since.iter().filter(|since| **since + STUCK_AFTER <= now);
         self.schedule.count_due(now).min(1 + stuck.count())
     }
-}
-
-/// Locks a mutex. In a node, a panic aborts the process, so no lock is ever poisoned there.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -29,7 +29,7 @@ fn a_task_runs_until_it_returns_no_delay() {
     // The timer thread already waits for this step when an earlier one arrives.
     let _later = pool.spawn(Duration::MAX, || panic!("this step is never due"));
     wait_until("the timer waits", || {
-        lock(&pool.shared().state).timer_deadline.is_some()
+        pool.shared().state.lock().timer_deadline.is_some()
     });
     let (_task, steps) = spawn_counter(&pool, 5);
     wait_until("the function is dropped", || Arc::strong_count(&steps) == 1);
@@ -59,7 +59,7 @@ fn stuck_tasks_stall_neither_the_steps_nor_the_shutdown_of_others() {
 
     drop(hang);
     wait_until("the pool shrinks", || {
-        let state = lock(&pool.shared().state);
+        let state = pool.shared().state.lock();
         state.running_since.is_empty() && state.idle_workers == MAX_IDLE_WORKERS
     });
 }
@@ -88,7 +88,7 @@ fn dropping_a_handle_waits_for_the_step_and_drops_the_function() {
         assert!(is_finished.load(Ordering::Relaxed));
         assert_eq!(Arc::strong_count(&is_finished), 1);
     });
-    assert_eq!(lock(&pool.shared().state).schedule.first_due(), None);
+    assert_eq!(pool.shared().state.lock().schedule.first_due(), None);
 }
 
 #[test]

@@ -3,11 +3,12 @@
 //! The command logs in over its first connection, and sends the token with every later call to any node.
 
 use std::io::IsTerminal;
-use std::sync::{OnceLock, PoisonError, RwLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::Args;
 use http::HeaderValue;
+use parking_lot::RwLock;
 use proto::etcdserverpb::AuthenticateRequest;
 use proto::etcdserverpb::auth_client::AuthClient;
 use thiserror::Error;
@@ -114,8 +115,7 @@ fn prompt_password() -> Result<String, PasswordError> {
 
 /// Returns the auth token, if this process has logged in.
 pub fn token() -> Option<HeaderValue> {
-    // A poisoned lock is harmless, because the value is only ever replaced as a whole.
-    TOKEN.read().unwrap_or_else(PoisonError::into_inner).clone()
+    TOKEN.read().clone()
 }
 
 /// Logs in at `endpoint` if a user is given. This is for commands that open their own connections.
@@ -137,7 +137,7 @@ pub(super) async fn renew(endpoint: &str, channel: &Channel, timeout: Duration) 
         user: given.name.clone(),
         status: Box::new(status),
     })?;
-    *TOKEN.write().unwrap_or_else(PoisonError::into_inner) = token;
+    *TOKEN.write() = token;
     Ok(())
 }
 

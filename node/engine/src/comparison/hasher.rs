@@ -1,8 +1,8 @@
 //! Passes a state's digests to the comparator, and hashes its rows when the log says so.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::sync_channel;
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use base::clock::unix_time;
@@ -10,6 +10,7 @@ use base::failure::{FatalError, during};
 use base::rate_limit::RateLimit;
 use base::worker::lower_thread_priority;
 use control::comparison::{Checksum, OpenedState, StateId};
+use parking_lot::Mutex;
 use paxos::Slot;
 use storage::Store;
 use storage::machine::{ApplyObserver, Reader, StateMachine, hash_rows};
@@ -18,7 +19,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 use tracing::{Instrument, Span, info, warn};
 
-use super::{LogComparison, lock};
+use super::LogComparison;
 use crate::guard::StateErrorHandler;
 
 /// The rate at which all hashes of a node together read rows.
@@ -76,7 +77,7 @@ pub fn observe(
         is_copy: installed > Slot::ZERO,
     };
     comparison.comparator().on_open(resources.now(), opened);
-    *lock(&comparison.repair) = (state, None);
+    *comparison.repair.lock() = (state, None);
     machine.set_observer(Arc::new(Hasher {
         comparison,
         resources,
@@ -153,7 +154,7 @@ impl Hasher {
     /// Starts to hash the current rows, and returns as soon as later writes cannot affect the result.
     fn start_thread(&self) -> oneshot::Receiver<Result<u64, TablesError>> {
         let cancelled = Arc::<AtomicBool>::default();
-        *lock(&self.running) = CancelOnDrop(cancelled.clone());
+        *self.running.lock() = CancelOnDrop(cancelled.clone());
         let (reader, rate_limit) = (self.reader.clone(), self.resources.rate_limit.clone());
         let (sender, result) = oneshot::channel();
         let (freezing, frozen) = sync_channel::<()>(0);

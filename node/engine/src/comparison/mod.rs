@@ -5,11 +5,12 @@ mod hasher;
 mod provenance;
 mod record_file;
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::failure::{FatalError, during};
 use control::comparison::{Comparator, StateId, TrustError};
+use parking_lot::{Mutex, MutexGuard};
 use paxos::Slot;
 use storage::Store;
 use storage::journal::Journal;
@@ -49,12 +50,12 @@ impl LogComparison {
 
     /// Locks the comparator. The applier needs this lock for every slot.
     pub fn comparator(&self) -> MutexGuard<'_, Comparator> {
-        lock(&self.comparator)
+        self.comparator.lock()
     }
 
     /// Makes the driver exit so that `state` is set aside, unless a snapshot has replaced it.
     pub fn request_repair(&self, state: StateId, trim_slot: Slot) {
-        let (open, requested) = &mut *lock(&self.repair);
+        let (open, requested) = &mut *self.repair.lock();
         // An administrator may have trusted the state since the repair was decided.
         if *open == state && self.comparator().standing().is_quarantined() {
             *requested = Some(trim_slot);
@@ -66,7 +67,7 @@ impl LogComparison {
     /// # Errors
     /// Fails if the state is known to be wrong, or is being replaced.
     pub fn trust(&self) -> Result<(), TrustError> {
-        match *lock(&self.repair) {
+        match *self.repair.lock() {
             (_, Some(_)) => Err(TrustError::Repairing),
             (_, None) => self.comparator().trust(),
         }
@@ -85,7 +86,7 @@ impl LogComparison {
     /// # Errors
     /// Fails if the journal or the directory cannot be written.
     pub fn discard_diverged_data(&self, journal: &Journal) -> Result<(), FatalError> {
-        let Some(slot) = lock(&self.repair).1 else {
+        let Some(slot) = self.repair.lock().1 else {
             return Ok(());
         };
         // C4: the record of a configuration must be durable before its slot is trimmed.
@@ -101,7 +102,7 @@ impl LogComparison {
 
     /// Returns whether the open state is about to be set aside, or is being set aside.
     pub fn is_repair_requested(&self) -> bool {
-        lock(&self.repair).1.is_some()
+        self.repair.lock().1.is_some()
     }
 
     /// Waits until this node computes no hash of the log.
@@ -109,9 +110,4 @@ impl LogComparison {
         // The sender is a field of this value, so the wait cannot fail.
         let _ = self.hashers.subscribe().wait_for(|count| *count == 0).await;
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // A panic aborts the process.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,14 +2,12 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 
 use control::comparison::ComparisonRecord;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use storage::files::optional;
 use tracing::warn;
-
-use super::lock;
 
 const FILE_NAME: &str = "comparison.json";
 
@@ -66,16 +64,16 @@ impl RecordFile {
     /// Returns whether the file has this record.
     #[must_use]
     pub fn contains(&self, record: &ComparisonRecord) -> bool {
-        *lock(&self.saved) == *record
+        *self.saved.lock() == *record
     }
 
     /// Replaces the record durably with the result of `read`. Blocks.
     pub(super) fn save(&self, read: impl FnOnce() -> ComparisonRecord) -> io::Result<()> {
-        let _writing = lock(&self.writing);
+        let _writing = self.writing.lock();
         let record = read();
         let content = Content { log: self.log, record };
         settings::join::write_atomically(&self.dir, FILE_NAME, &serde_json::to_string(&content)?)?;
-        *lock(&self.saved) = content.record;
+        *self.saved.lock() = content.record;
         Ok(())
     }
 }

@@ -2,8 +2,9 @@
 //! non-retired configurations of all logs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use paxos::{ClusterId, MemberId, Replica};
 use quorum::{Configuration, Member, NodeId};
 use settings::Settings;
@@ -33,7 +34,7 @@ impl NodePeers {
     /// Sets the peers of `log`, and passes the peers of all logs to the transport. Must be called within the tokio
     /// runtime.
     fn set_log_peers(&self, log: ClusterId, peers: &[PeerAddress], transport: &Transport) {
-        let mut logs = self.logs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logs = self.logs.lock();
         match logs.iter_mut().find(|(known, _)| *known == log) {
             Some((_, known)) => *known = peers.to_vec(),
             None => logs.push((log, peers.to_vec())),
@@ -43,7 +44,7 @@ impl NodePeers {
 
     /// Removes a log that has stopped. Must be called within the tokio runtime.
     pub fn forget(&self, log: ClusterId, transport: &Transport) {
-        let mut logs = self.logs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logs = self.logs.lock();
         logs.retain(|(known, _)| *known != log);
         self.set_peers(&all(&logs), transport);
         self.vote_reports.remove_log(log, transport);

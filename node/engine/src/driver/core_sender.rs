@@ -1,7 +1,8 @@
 //! The channel from the journal to the core. The journal stays open while one core is replaced by the next.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use paxos::effect::Input;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
@@ -13,12 +14,12 @@ pub struct CoreSender(Arc<Mutex<Option<mpsc::Sender<Input>>>>);
 impl CoreSender {
     /// Switches to a new core. The previous core must have stopped.
     pub fn connect(&self, core: mpsc::Sender<Input>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(core);
+        *self.0.lock() = Some(core);
     }
 
     /// Sends to the core, if there is one. Blocks while its queue is full, so only a thread that may block can call it.
     pub fn send(&self, input: Input) {
-        let core = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let core = self.0.lock();
         if let Some(core) = &*core {
             // A closed channel means that the core has stopped.
             send_blocking(core, input);

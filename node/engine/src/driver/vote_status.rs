@@ -20,10 +20,11 @@
 //! consensus message.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use parking_lot::Mutex;
 use paxos::ClusterId;
 use quorum::{Incarnation, NodeId};
 use status::Abstention;
@@ -162,26 +163,22 @@ struct VoteReportsState {
 }
 
 impl VoteReports {
-    fn lock(&self) -> MutexGuard<'_, VoteReportsState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Registers a log. The returned handle is notified when a peer's vote status in that log changes.
     pub(super) fn add_log(&self, log: ClusterId) -> Arc<Notify> {
-        let mut lock = self.lock();
+        let mut lock = self.0.lock();
         lock.cluster.get_or_insert(log);
         lock.wakers.entry(log).or_default().clone()
     }
 
     /// Removes a log that has stopped.
     pub(super) fn remove_log(&self, log: ClusterId, transport: &Transport) {
-        self.lock().wakers.remove(&log);
+        self.0.lock().wakers.remove(&log);
         self.set_own_status(log, None, transport);
     }
 
     /// Sets the peers that receive this node's report, and drops the reports of former peers.
     pub(super) fn set_peers(&self, peers: impl Iterator<Item = NodeId>, transport: &Transport) {
-        let VoteReportsState { sent, received, .. } = &mut *self.lock();
+        let VoteReportsState { sent, received, .. } = &mut *self.0.lock();
         *sent = peers.map(|peer| (peer, sent.get(&peer).copied().flatten())).collect();
         // A connected node may be a member that this node has yet to learn of.
         received.retain(|node, _| sent.contains_key(node) || transport.is_connected(*node));
@@ -190,7 +187,7 @@ impl VoteReports {
     /// Records this node's vote status in a log. Sends the report to the peers for which it is due.
     pub(super) fn set_own_status(&self, log: ClusterId, attendance: Option<VoteStatus>, transport: &Transport) {
         // The lock is held while sending, so that reports are sent in order.
-        let mut lock = self.lock();
+        let mut lock = self.0.lock();
         let VoteReportsState { cluster, own, sent, .. } = &mut *lock;
         let before = match attendance {
             Some(attendance) => own.0.insert(log, attendance),
@@ -252,7 +249,7 @@ impl VoteReports {
 
     /// Stores a peer's report, and wakes the drivers of the logs whose entries changed.
     pub(super) fn receive(&self, from: NodeId, roll: VoteReport) {
-        let mut lock = self.lock();
+        let mut lock = self.0.lock();
         let before = lock.received.get(&from);
         for (log, news) in &lock.wakers {
             if before.is_none_or(|before| before.0.get(log) != roll.0.get(log)) {
@@ -265,7 +262,7 @@ impl VoteReports {
     /// Returns a peer's vote status in a log. The result is `Some(None)` if the peer does not take part in the log, and
     /// `None` if it has sent no report.
     pub(super) fn peer_status(&self, peer: NodeId, log: ClusterId) -> Option<Option<VoteStatus>> {
-        Some(self.lock().received.get(&peer)?.0.get(&log).copied())
+        Some(self.0.lock().received.get(&peer)?.0.get(&log).copied())
     }
 }
 

@@ -1,11 +1,12 @@
 //! The table of all leases, with their deadlines while this node leads.
 
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use base::clock::Clock;
 use base::timer::coalesced;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use paxos::{Ballot, Lessor, Slot};
 use storage::machine::{Lease, LeaseEvent};
 use tokio::sync::Notify;
@@ -62,8 +63,8 @@ impl LeaseTable {
 
     /// Resets the table to the leases of a new state. This node is not the leader afterwards.
     pub fn reset(&self, leases: impl Iterator<Item = Lease>) {
-        *self.expiry_clock() = ExpiryClock::new(self.clock.now());
-        let mut lessor = self.lessor();
+        *self.expiry_clock.lock() = ExpiryClock::new(self.clock.now());
+        let mut lessor = self.lessor.lock();
         *lessor = Lessor::new(self.drift_ppm, PAUSE_THRESHOLD);
         let now = self.clock.now();
         for Lease { id, ttl, born } in leases {
@@ -78,7 +79,7 @@ impl LeaseTable {
         if news.is_empty() {
             return;
         }
-        let mut lessor = self.lessor();
+        let mut lessor = self.lessor.lock();
         let (now, before) = (self.clock.now(), lessor.len());
         for happened in news {
             match *happened {
@@ -95,17 +96,17 @@ impl LeaseTable {
 
     /// K7: records that an entry was passed to the applier.
     pub(crate) fn on_chosen(&self, slot: Slot) {
-        self.expiry_clock().on_chosen(self.clock.now(), slot);
+        self.expiry_clock.lock().on_chosen(self.clock.now(), slot);
     }
 
     /// K7: records that the keep-alives that waited for the entries up to `slot` are answered.
     pub(crate) fn on_applied(&self, slot: Slot) {
-        self.expiry_clock().on_applied(slot);
+        self.expiry_clock.lock().on_applied(slot);
     }
 
     /// Waits until the next check for expired leases is due. The wait is longer while no lease exists.
     pub(super) async fn wait_for_next_check(&self) {
-        if self.lessor().is_empty() {
+        if self.lessor.lock().is_empty() {
             tokio::select! {
                 () = self.first.notified() => {}
                 () = sleep_until(coalesced(Instant::now() + IDLE_CHECK_INTERVAL)) => {}
@@ -124,56 +125,47 @@ impl LeaseTable {
             // After a rollback, etcd owns the lease again, and the requesting node may not know that yet.
             LeaseQuery::Renew(_) if self.node.get().is_some_and(|node| node.status().handed_back) => None,
             LeaseQuery::Renew(leases) => {
-                let mut lessor = self.lessor();
+                let mut lessor = self.lessor.lock();
                 Some(encode_renewals(leases.iter().map(|id| lessor.renew(ballot, now, *id))))
             }
-            LeaseQuery::TimeToLive(id) => Some(encode_left(self.lessor().time_to_live(ballot, now, id))),
+            LeaseQuery::TimeToLive(id) => Some(encode_left(self.lessor.lock().time_to_live(ballot, now, id))),
         }
     }
 
     /// K6: returns the newest lease term that the applied log has reported.
     pub(crate) fn term(&self) -> paxos::Ballot {
-        self.lessor().term()
+        self.lessor.lock().term()
     }
 
     /// Returns the IDs of all leases, ordered by expiry.
     pub fn ids(&self) -> Vec<i64> {
-        self.lessor().ids().collect()
+        self.lessor.lock().ids().collect()
     }
 
     /// Returns whether this lease exists.
     pub fn contains(&self, id: i64) -> bool {
-        self.lessor().contains(id)
+        self.lessor.lock().contains(id)
     }
 
     /// Sets the ballot in which this node is the leader, or `None` if it is not the leader. Returns the lease term that
     /// must be proposed, if any.
     pub(super) fn set_leader_ballot(&self, ballot: Option<Ballot>) -> Option<Ballot> {
-        let mut lessor = self.lessor();
+        let mut lessor = self.lessor.lock();
         lessor.lead(self.clock.now(), ballot);
         lessor.pending_term()
     }
 
     pub(super) fn take_expired(&self, most: usize) -> Option<(Ballot, Vec<(i64, Slot)>)> {
-        let time = self.expiry_clock().read(self.clock.now());
-        self.lessor().take_expired(time, most)
+        let time = self.expiry_clock.lock().read(self.clock.now());
+        self.lessor.lock().take_expired(time, most)
     }
 
     pub(super) fn retry_expiry(&self, leases: &[(i64, Slot)]) {
-        self.lessor().retry_expiry(self.clock.now(), leases);
+        self.lessor.lock().retry_expiry(self.clock.now(), leases);
     }
 
     pub(super) fn count_expired(&self, leases: u64) {
         self.metrics.expired(leases);
-    }
-
-    fn expiry_clock(&self) -> MutexGuard<'_, ExpiryClock> {
-        self.expiry_clock.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn lessor(&self) -> MutexGuard<'_, Lessor> {
-        // A panic aborts the process, and until then the lessor is still consistent.
-        self.lessor.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,8 +1,9 @@
 //! Records which quorum chose the last commit.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use paxos::Slot;
 use quorum::{NodeId, NodeSet};
 use serde::{Deserialize, Serialize};
@@ -37,13 +38,13 @@ pub struct LastCommit {
 
 impl CommitTracker {
     pub(super) fn record(&self, commit: CommitRecord) {
-        *self.lock() = Some(commit);
+        *self.0.lock() = Some(commit);
     }
 
     /// Returns the last commit, or `None` if this node is not the leader.
     #[must_use]
     pub fn last(&self, status: &NodeStatus) -> Option<LastCommit> {
-        let commit = self.lock().filter(|_| status.role == Role::Leader)?;
+        let commit = self.0.lock().filter(|_| status.role == Role::Leader)?;
         let governing = status.configurations.iter().rev();
         let governing = governing
             .map(|entry| (entry.from_slot, &entry.configuration))
@@ -61,10 +62,5 @@ impl CommitTracker {
             last: commit.last.0,
             voters: commit.voters.iter().filter_map(voter).collect(),
         })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<CommitRecord>> {
-        // Poisoning is harmless, because the value is only ever replaced as a whole.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

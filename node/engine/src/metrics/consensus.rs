@@ -1,7 +1,6 @@
 //! Metrics for the events of the consensus core.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::Mutex;
 use paxos::{Ballot, Event, Time};
 use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 use status::{NodeStatus, Role};
@@ -126,7 +125,7 @@ impl ConsensusMetrics {
                 return;
             }
             Event::Leading(ballot) | Event::Following(ballot) => {
-                let mut ballots = self.ballots();
+                let mut ballots = self.ballots.lock();
                 if *ballot > ballots.last {
                     ballots.last = *ballot;
                     let handed = ballots.transferred == *ballot;
@@ -135,7 +134,7 @@ impl ConsensusMetrics {
                 return;
             }
             Event::Called(ballot) => {
-                self.ballots().transferred = *ballot;
+                self.ballots.lock().transferred = *ballot;
                 return;
             }
             Event::Canvassing => "canvass",
@@ -183,11 +182,6 @@ impl ConsensusMetrics {
                 self.clocks.with_label_values(&[&member.node.to_string()]).set(parts);
             }
         }
-    }
-
-    fn ballots(&self) -> MutexGuard<'_, SeenBallots> {
-        // Poisoning is ignored, because the two ballots stay valid after a panic.
-        self.ballots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

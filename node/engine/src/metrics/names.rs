@@ -3,8 +3,7 @@
 //! Often each region has its own Prometheus, which does not scrape other regions. These metrics tell it the regions of
 //! unreachable peers and of the leader, and the home region of the log.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use prometheus::{IntGaugeVec, Registry};
 use status::NodeStatus;
 
@@ -49,8 +48,7 @@ impl InfoGauges {
     /// Updates the series from the current members.
     pub(super) fn update(&self, status: &NodeStatus) {
         let now = labels(status);
-        // The data stays consistent if a thread panics.
-        let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shown = self.shown.lock();
         // Reset the series only after a change, because a concurrent scrape could otherwise see a gap.
         if *shown == now {
             return;

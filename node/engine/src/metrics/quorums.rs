@@ -3,9 +3,10 @@
 //! The `quorum` crate computes these values from the voting members that this node can reach. That can be slow for a
 //! large system, so the values are computed on demand, outside the driver, and cached until their inputs change.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus::{GaugeVec, IntGauge, IntGaugeVec, Opts, Registry};
 use quorum::latency::commit_cost;
 use quorum::resilience::FailureDomain;
@@ -120,8 +121,7 @@ impl QuorumAnalyzer {
         nodes.sort_unstable();
         nodes.dedup();
         let basis = (status.configurations.clone(), nodes);
-        // Poisoning is ignored, because the cached value is only ever replaced as a whole.
-        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.cache.lock();
         if cache.as_ref().is_none_or(|cache| cache.basis != basis) {
             *cache = analyze(basis);
         }

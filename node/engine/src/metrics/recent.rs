@@ -1,9 +1,9 @@
 //! A summary of the last minute's requests for `/v1/status`, so that these figures are available without Prometheus.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use status::{LatencyQuantiles, RequestSummary};
 
 use super::GEO_BUCKETS;
@@ -34,7 +34,7 @@ impl RecentStats {
             samples: Mutex::default(),
         };
         let first = (Instant::now(), recent.totals());
-        recent.samples().push_back(first);
+        recent.samples.lock().push_back(first);
         recent
     }
 
@@ -46,10 +46,6 @@ impl RecentStats {
         }
     }
 
-    fn samples(&self) -> MutexGuard<'_, VecDeque<(Instant, RequestTotals)>> {
-        self.samples.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Takes a sample every second, for as long as the future is polled.
     pub async fn run_sampler(&self) {
         let mut ticks = base::timer::coalesced_interval(SAMPLE_INTERVAL);
@@ -57,7 +53,7 @@ impl RecentStats {
             ticks.tick().await;
             let now = Instant::now();
             let totals = self.totals();
-            let mut samples = self.samples();
+            let mut samples = self.samples.lock();
             samples.push_back((now, totals));
             // Keep one sample from before the window as the baseline.
             while samples.len() > 2 && now - samples[1].0 >= WINDOW {
@@ -70,7 +66,7 @@ impl RecentStats {
     #[must_use]
     pub fn summary(&self) -> RequestSummary {
         let totals = self.totals();
-        let samples = self.samples();
+        let samples = self.samples.lock();
         let Some((since, before)) = samples.front() else {
             return RequestSummary::default();
         };

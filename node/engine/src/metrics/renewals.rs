@@ -1,8 +1,9 @@
 //! Metrics for certificate reloads and expiry.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prometheus::{IntCounter, IntGauge, IntGaugeVec, Registry};
 
 use super::{counters, gauge, gauges};
@@ -51,7 +52,7 @@ impl RenewalMetrics {
 
     /// Exports the expiry level of each kind of certificate. A kind that is no longer in use returns to 0.
     pub fn set_expiry_levels(&self, levels: &BTreeMap<&'static str, i64>) {
-        let mut kinds = self.kinds.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kinds = self.kinds.lock();
         kinds.extend(levels.keys().copied());
         for kind in kinds.iter() {
             self.levels
@@ -68,8 +69,7 @@ impl RenewalMetrics {
 
     /// Records whether the files of one of the node's certificates are usable.
     pub fn usable(&self, certificate: &str, usable: bool) {
-        // The set stays valid after a panic.
-        let mut broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut broken = self.broken.lock();
         if usable {
             broken.remove(certificate);
         } else {

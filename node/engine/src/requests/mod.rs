@@ -28,10 +28,11 @@ mod request;
 mod transfer;
 mod waiters;
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use paxos::effect::Input;
 use paxos::{Outcome, RejectionReason, RequestId, RiskWaivers, Slot, Time, UnknownOutcome};
 use quorum::{Configuration, Epoch};
@@ -180,7 +181,7 @@ impl RequestHandle {
     #[must_use]
     pub fn open_inbox(&self) -> RequestInbox {
         let (queue, inbox) = SubmitQueue::to_inbox(self.shared.capacity, self.shared.status.clone());
-        *self.lock_queue() = queue;
+        *self.shared.queue.lock() = queue;
         self.shared.open.send_replace(true);
         inbox
     }
@@ -195,7 +196,7 @@ impl RequestHandle {
     /// Fails all pending and future requests with [`RequestError::Stopping`].
     pub fn close(&self) {
         self.shared.open.send_replace(false);
-        self.lock_queue().waiters.close();
+        self.shared.queue.lock().waiters.close();
     }
 
     /// Proposes a command, and resolves when this node has applied it. `timeout` counts from now.
@@ -281,7 +282,7 @@ impl RequestHandle {
     #[must_use]
     pub fn waiting(&self) -> usize {
         let early = self.shared.capacity - self.shared.early.available_permits();
-        self.lock_queue().waiters.len() + early
+        self.shared.queue.lock().waiters.len() + early
     }
 
     /// Returns the deadlines of a request that starts now.
@@ -290,11 +291,6 @@ impl RequestHandle {
             core: self.shared.clock.now() + timeout,
             client: Instant::now() + timeout,
         }
-    }
-
-    fn lock_queue(&self) -> MutexGuard<'_, SubmitQueue> {
-        // The counter stays valid after a panic.
-        self.shared.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sends a request to the core, and waits for the response.
@@ -335,7 +331,7 @@ impl RequestHandle {
         request: R,
         deadlines: RequestDeadlines,
     ) -> Result<Result<PendingRequest, RequestError>, R> {
-        let mut queue = self.lock_queue();
+        let mut queue = self.shared.queue.lock();
         let SubmitQueue {
             numbers,
             inputs,

@@ -1,9 +1,10 @@
 //! The table of requests that wait for a response.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use foldhash::HashMap;
+use parking_lot::{Mutex, MutexGuard};
 use paxos::effect::Input;
 use paxos::{CommandId, Outcome, RequestId};
 use storage::machine::reply::CommandResult;
@@ -83,7 +84,7 @@ impl PendingRequests {
 
     /// X6: returns the unanswered requests whose callers have gone since the last call.
     pub(crate) fn take_cancelled(&self) -> Vec<RequestId> {
-        std::mem::take(&mut lock(&self.cancelled))
+        std::mem::take(&mut self.cancelled.lock())
     }
 
     /// X6: returns whether `request` is a write whose caller has gone before the core has seen it.
@@ -105,20 +106,20 @@ impl PendingRequests {
     pub fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         for shard in &self.shards {
-            lock(shard).clear();
+            shard.lock().clear();
         }
     }
 
     /// The number of waiting requests.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.shards.iter().map(|shard| lock(shard).len()).sum()
+        self.shards.iter().map(|shard| shard.lock().len()).sum()
     }
 
     /// Whether no request waits.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.shards.iter().all(|shard| lock(shard).is_empty())
+        self.shards.iter().all(|shard| shard.lock().is_empty())
     }
 
     fn answer(&self, id: RequestId, answer: impl FnOnce(Option<Box<DeferredReads>>) -> CoreResponse) {
@@ -131,7 +132,7 @@ impl PendingRequests {
     }
 
     fn shard(&self, id: RequestId) -> MutexGuard<'_, RequestShard> {
-        lock(&self.shards[id.0 as usize % SHARDS])
+        self.shards[id.0 as usize % SHARDS].lock()
     }
 }
 
@@ -148,11 +149,6 @@ impl ReadDelegate for PendingRequests {
             waiter.reads = Some(Box::new(reads));
         }
     }
-}
-
-/// Ignores poisoning, because the collections stay valid after a panic.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A request's entry in the table of waiting requests. Dropping it cancels the request.
@@ -175,7 +171,7 @@ impl PendingRequest {
 impl Drop for PendingRequest {
     fn drop(&mut self) {
         if !self.answered && self.waiters.shard(self.id).remove(&self.id).is_some() {
-            lock(&self.waiters.cancelled).push(self.id);
+            self.waiters.cancelled.lock().push(self.id);
             self.waiters.has_cancelled.notify_one();
         }
     }

@@ -17,9 +17,10 @@ pub use policy::Candidate;
 pub use report::DelayReport;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use paxos::ClusterId;
 use prometheus::Registry;
 use quorum::NodeId;
@@ -70,13 +71,9 @@ impl MonitorState {
 }
 
 impl SlowNodeMonitor {
-    fn lock(&self) -> MutexGuard<'_, MonitorState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Registers the metrics, and starts the thread that takes samples until the monitor is dropped.
     pub fn start(&self, registry: &Registry) {
-        self.lock().metrics = Some(SlowNodeMetrics::new(registry));
+        self.0.lock().metrics = Some(SlowNodeMetrics::new(registry));
         let state = Arc::downgrade(&self.0);
         let thread = std::thread::Builder::new().name("delays".to_owned());
         if let Err(error) = thread.spawn(move || take_samples(&state)) {
@@ -87,23 +84,23 @@ impl SlowNodeMonitor {
     /// Includes the syncs of a log's journal in the samples.
     pub fn add_journal(&self, log: ClusterId, syncs: SyncStats) {
         let totals = syncs.totals();
-        self.lock().journals.insert(log, (syncs, totals));
+        self.0.lock().journals.insert(log, (syncs, totals));
     }
 
     pub(crate) fn remove_journal(&self, log: ClusterId) {
-        self.lock().journals.remove(&log);
+        self.0.lock().journals.remove(&log);
     }
 
     /// Returns whether this node is marked as slow, which includes its recovery time.
     #[must_use]
     pub fn is_slow(&self) -> bool {
-        self.lock().recovery.is_slow(Instant::now())
+        self.0.lock().recovery.is_slow(Instant::now())
     }
 
     /// Returns the latest report of a peer, unless it has expired.
     #[must_use]
     pub fn peer(&self, peer: NodeId) -> Option<DelayReport> {
-        let (report, arrived) = *self.lock().peers.get(&peer)?;
+        let (report, arrived) = *self.0.lock().peers.get(&peer)?;
         (arrived.elapsed() < REPORT_TTL).then_some(report)
     }
 
@@ -111,7 +108,7 @@ impl SlowNodeMonitor {
     /// `leads` is whether this node leads that log now.
     #[must_use]
     pub fn find_replacement(&self, threshold: Duration, candidates: &[Candidate], leads: bool) -> Option<Candidate> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let own = state.window.sustained();
         let replacement = policy::replacement(own, state.millicpus(), threshold, candidates.iter().copied())?;
         state.recovery.mark_slow(Instant::now(), leads);
@@ -132,12 +129,12 @@ impl SlowNodeMonitor {
 
     /// Stops this node's reports, so that no slow peer counts on a drained node as its replacement.
     pub fn stop_reports(&self) {
-        self.lock().reports_stopped = true;
+        self.0.lock().reports_stopped = true;
     }
 
     /// Counts a leadership transfer that this node made because it is slow.
     pub fn count_transfer(&self) {
-        if let Some(metrics) = &self.lock().metrics {
+        if let Some(metrics) = &self.0.lock().metrics {
             metrics.count_transfer();
         }
     }
@@ -145,7 +142,7 @@ impl SlowNodeMonitor {
     /// Stores a peer's frame if it is a delay report, and returns whether it was one.
     pub(crate) fn receive_report(&self, from: NodeId, frame: &[u8]) -> bool {
         DelayReport::decode(frame).is_some_and(|report| {
-            let (peers, now) = (&mut self.lock().peers, Instant::now());
+            let (peers, now) = (&mut self.0.lock().peers, Instant::now());
             peers.retain(|_, (_, arrived)| now < *arrived + REPORT_TTL);
             peers.insert(from, (report, now));
             true
@@ -154,7 +151,7 @@ impl SlowNodeMonitor {
 
     /// Sends this node's report to `peers` if there is a new sample. `cluster` is the log ID of `default`.
     pub(crate) fn send_report(&self, cluster: ClusterId, reluctance: u32, peers: &[NodeId], transport: &Transport) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let is_due = std::mem::take(&mut state.report_due) && !state.reports_stopped;
         let Some(peak) = state.window.peak().filter(|_| is_due) else {
             return;
@@ -176,7 +173,7 @@ impl SlowNodeMonitor {
     /// Records the sample of an interval in which sleeps of `slept` in total took `elapsed`.
     fn record_sample(&self, slept: Duration, elapsed: Duration) {
         let limits = CpuLimits::read();
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let throttled = limits.throttled_since(&state.cpu_limits);
         state.cpu_limits = limits;
         let mut syncs = SyncTotals::default();

@@ -1,10 +1,10 @@
 //! The progress of the snapshot that this node is fetching.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::space::NoSpaceError;
+use parking_lot::Mutex;
 use paxos::{Slot, SnapshotAbortReason};
 use quorum::NodeId;
 use status::SnapshotTransferStatus;
@@ -53,22 +53,22 @@ struct IncomingTransfer {
 impl SnapshotProgress {
     /// Records that this node rejected a chunk.
     pub(super) fn record_rejection(&self, error: &SnapshotError) {
-        self.failures().refusal = error.to_string();
+        self.failures.lock().refusal = error.to_string();
     }
 
     /// Records that storing the next chunk would reduce the free space to the disk reserve.
     pub(super) fn record_no_space(&self, error: &NoSpaceError) {
-        self.failures().lack = Some(error.clone());
+        self.failures.lock().lack = Some(error.clone());
     }
 
     pub(super) fn lacks_space(&self) -> bool {
-        self.failures().lack.is_some()
+        self.failures.lock().lack.is_some()
     }
 
     /// Records that the transfer from `peer` was abandoned. `applied` is the last applied slot.
     pub(super) fn fail(&self, peer: NodeId, reason: SnapshotAbortReason, applied: Slot) {
-        let bytes = self.lock().take().map_or(0, |fetching| fetching.bytes);
-        let mut failures = self.failures();
+        let bytes = self.fetching.lock().take().map_or(0, |fetching| fetching.bytes);
+        let mut failures = self.failures.lock();
         let refusal = std::mem::take(&mut failures.refusal);
         let lack = failures
             .lack
@@ -100,9 +100,9 @@ impl SnapshotProgress {
     /// advancing. `applied` is the last applied slot.
     #[must_use]
     pub fn problem(&self, applied: Slot) -> Option<String> {
-        let bytes = self.lock().map_or(0, |fetching| fetching.bytes);
+        let bytes = self.fetching.lock().map_or(0, |fetching| fetching.bytes);
         let stall_reason = self.stall_reason();
-        let failures = self.failures();
+        let failures = self.failures.lock();
         let persist = failures.count > 0 && failures.applied == applied && bytes <= failures.furthest;
         let failed = persist.then(|| format!("attempt {} has failed: {}", failures.count, failures.reason));
         failed.or(stall_reason)
@@ -110,7 +110,7 @@ impl SnapshotProgress {
 
     /// Returns a description of the stall if the current transfer is stalled.
     pub(super) fn stall_reason(&self) -> Option<String> {
-        let fetching = self.lock().filter(|fetching| !fetching.complete)?;
+        let fetching = self.fetching.lock().filter(|fetching| !fetching.complete)?;
         let (from, silence) = (fetching.from, fetching.heard.elapsed());
         (silence >= STALL_TIMEOUT).then(|| format!("no data received from node {from} for {} s", silence.as_secs()))
     }
@@ -122,8 +122,8 @@ impl SnapshotProgress {
 
     /// Starts tracking a snapshot of this slot.
     pub(super) fn begin(&self, slot: Slot) {
-        self.failures().lack = None;
-        *self.lock() = Some(IncomingTransfer {
+        self.failures.lock().lack = None;
+        *self.fetching.lock() = Some(IncomingTransfer {
             from: self.from.load(Ordering::Relaxed),
             slot,
             begun: Instant::now(),
@@ -137,7 +137,7 @@ impl SnapshotProgress {
 
     /// Records the rows and bytes received so far.
     pub(super) fn record_received(&self, (rows, bytes): (u64, u64), estimated_rows: u64) {
-        if let Some(fetching) = &mut *self.lock() {
+        if let Some(fetching) = &mut *self.fetching.lock() {
             (fetching.rows, fetching.bytes, fetching.estimated_rows) = (rows, bytes, estimated_rows);
             fetching.heard = Instant::now();
         }
@@ -145,8 +145,8 @@ impl SnapshotProgress {
 
     /// Records that the whole snapshot is verified and durable.
     pub(super) fn complete(&self) {
-        *self.failures() = FailedAttempts::default();
-        if let Some(fetching) = &mut *self.lock() {
+        *self.failures.lock() = FailedAttempts::default();
+        if let Some(fetching) = &mut *self.fetching.lock() {
             fetching.complete = true;
         }
     }
@@ -154,16 +154,8 @@ impl SnapshotProgress {
     /// Returns the progress, or `None` if no snapshot is being fetched.
     #[must_use]
     pub fn get(&self) -> Option<SnapshotTransferStatus> {
-        let fetching = (*self.lock())?;
+        let fetching = (*self.fetching.lock())?;
         Some(fetching.to_status(fetching.begun.elapsed()))
-    }
-
-    fn failures(&self) -> MutexGuard<'_, FailedAttempts> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<IncomingTransfer>> {
-        self.fetching.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -218,7 +210,7 @@ mod tests {
         let problem = |applied| progress.problem(Slot(applied)).unwrap_or_default();
         attempt(1000);
         assert_eq!(problem(2), "");
-        progress.lock().as_mut().expect("it has begun").heard -= STALL_TIMEOUT;
+        progress.fetching.lock().as_mut().expect("it has begun").heard -= STALL_TIMEOUT;
         assert!(problem(2).starts_with("no data received from node 3"));
         progress.fail(NodeId(3), SnapshotAbortReason::Silent, Slot(2));
         assert_eq!(progress.get(), None);

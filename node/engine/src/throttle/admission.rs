@@ -2,10 +2,11 @@
 
 use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use base::clock::unix_time;
+use parking_lot::Mutex;
 use paxos::{RejectionReason, Value};
 use prometheus::Registry;
 use quorum::NodeId;
@@ -114,10 +115,6 @@ fn tick(at: Instant, now: Instant) -> Option<Instant> {
         .filter(|tick| *tick > now)
 }
 
-fn lock(schedule: &Mutex<TokenBucket>) -> MutexGuard<'_, TokenBucket> {
-    schedule.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl KeyspaceThrottle {
     /// Creates a throttle without a rate limit. Throttling starts once it has [joined](super::FairScheduler::join) a
     /// scheduler.
@@ -208,7 +205,7 @@ impl ThrottleState {
 
     /// Reserves one write under the rate limit, and returns when it may start.
     fn reserve_write(&self, limit: f64, timeout: Duration, now: Instant) -> Result<Instant, RequestError> {
-        let mut writes = lock(&self.writes);
+        let mut writes = self.writes.lock();
         let at = writes.next_start(now, BURST_WINDOW);
         if at > now + timeout {
             self.metrics.refused();
@@ -220,7 +217,7 @@ impl ThrottleState {
 
     /// Uses up `seconds` worth of the rate limit without waiting.
     fn spend(&self, seconds: f64, now: Instant) {
-        let mut writes = lock(&self.writes);
+        let mut writes = self.writes.lock();
         let next = writes.next_start(now, BURST_WINDOW) + Duration::from_secs_f64(seconds);
         // Cap the debt, because a node that is catching up applies the writes of a long period all at once.
         writes.next = next.min(now + 2 * MAX_DELAY).max(writes.next);
@@ -228,7 +225,7 @@ impl ThrottleState {
 
     /// Reserves `seconds` worth of the throttled rate, and returns when the request may start.
     fn reserve_throttled(&self, seconds: f64, timeout: Duration, now: Instant) -> Instant {
-        let mut throttle_bucket = lock(&self.throttle_bucket);
+        let mut throttle_bucket = self.throttle_bucket.lock();
         let at = throttle_bucket.next_start(now, RELEASE_INTERVAL).min(now + MAX_DELAY);
         throttle_bucket.next = at + Duration::from_secs_f64(seconds);
         at.min(now + timeout)
@@ -334,7 +331,7 @@ mod tests {
         let share = KeyspaceThrottle::new(&Registry::new());
         share.limit_writes(Some(1));
         share.0.set_pace(Some(10_000.0));
-        let (begun, writes) = (Instant::now(), lock(&share.0.writes).next);
+        let (begun, writes) = (Instant::now(), share.0.writes.lock().next);
         for cost in [
             RequestCost::Page {
                 keys: 900,
@@ -352,10 +349,10 @@ mod tests {
         assert_eq!(share.0.take_demand().1, 2000);
         let paced = Duration::from_millis(200);
         assert!(
-            lock(&share.0.throttle_bucket).next >= begun + paced - RELEASE_INTERVAL,
+            share.0.throttle_bucket.lock().next >= begun + paced - RELEASE_INTERVAL,
             "the next work waits for both"
         );
-        assert_eq!(lock(&share.0.writes).next, writes);
+        assert_eq!(share.0.writes.lock().next, writes);
     }
 
     #[tokio::test]
@@ -374,7 +371,7 @@ mod tests {
         assert!(detect_running_requests(&keyspaces, short_request).1);
 
         share.0.set_pace(Some(1.0));
-        lock(&share.0.throttle_bucket).next = Instant::now() + 3600 * MAX_DELAY;
+        share.0.throttle_bucket.lock().next = Instant::now() + 3600 * MAX_DELAY;
         let (cancelled, ran) = detect_running_requests(&keyspaces, || poll_once(4 * MAX_DELAY));
         assert_eq!(ran, cancelled.is_ready(), "a delayed request is not running");
         drop(cancelled);

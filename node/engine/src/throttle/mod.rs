@@ -24,9 +24,10 @@ pub use admission::{AdmissionPermit, KeyspaceThrottle, RequestCost};
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::sync_channel;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use paxos::ClusterId;
 use quorum::NodeId;
 use tokio::runtime::Handle;
@@ -70,14 +71,10 @@ struct KeyspaceLoad {
 }
 
 impl FairScheduler {
-    fn lock(&self) -> MutexGuard<'_, SchedulerState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Registers a keyspace with the scheduler. It stays registered until its throttle is dropped. Must be called
     /// within the tokio runtime.
     pub fn join(&self, log: ClusterId, share: &KeyspaceThrottle) {
-        let mut lock = self.lock();
+        let mut lock = self.0.lock();
         let measured = KeyspaceLoad {
             account: share.account(),
             demand: KeyspaceDemand::default(),
@@ -98,7 +95,7 @@ impl FairScheduler {
     pub(crate) fn receive_report(&self, from: NodeId, frame: &[u8]) -> bool {
         let report = DemandReport::decode(frame);
         report.is_some_and(|report| {
-            self.lock().peer_reports.insert(from, (report, Instant::now()));
+            self.0.lock().peer_reports.insert(from, (report, Instant::now()));
             true
         })
     }
@@ -106,7 +103,7 @@ impl FairScheduler {
     /// Sends the demand of this node's quietest active keyspace to `peers`. `cluster` is the log ID of `default`, whose
     /// driver receives the report.
     pub(crate) fn send_report(&self, cluster: ClusterId, peers: impl Iterator<Item = NodeId>, transport: &Transport) {
-        let lock = self.lock();
+        let lock = self.0.lock();
         let quietest = lock.active(Instant::now()).min_by_key(|own| own.demand.concurrency);
         drop(lock);
         let Some(report) = quietest else { return };
@@ -168,7 +165,7 @@ fn run_scheduler(shares: &Weak<Mutex<SchedulerState>>, runtime: &Handle) {
     let (mut pace, mut last) = (None::<AdmissionRate>, Instant::now());
     while let Some(shares) = shares.upgrade().map(FairScheduler) {
         let now = Instant::now();
-        let mut lock = shares.lock();
+        let mut lock = shares.0.lock();
         let (busy, least) = lock.measure(now, now - std::mem::replace(&mut last, now));
         let (max_rate, is_idle) = (lock.max_rate(), lock.active(now).next().is_none());
         drop(lock);
@@ -217,10 +214,17 @@ mod tests {
         );
         let shares = FairScheduler::default();
         // Keep the scheduler thread from starting, because the test takes the measurements itself.
-        shares.lock().thread_started = true;
+        shares.0.lock().thread_started = true;
         shares.join(ClusterId(1), &quiet);
         shares.join(ClusterId(2), &busy);
-        let paced = |after: Duration| shares.lock().measure(Instant::now() + after, MEASURE_INTERVAL).0.len();
+        let paced = |after: Duration| {
+            shares
+                .0
+                .lock()
+                .measure(Instant::now() + after, MEASURE_INTERVAL)
+                .0
+                .len()
+        };
         let mut turns = Vec::new();
         for _ in 0..100 {
             turns.push(busy.admit(RequestCost::Write(10), ACTIVITY_WINDOW).await);
@@ -241,7 +245,7 @@ mod tests {
             let (log, demand) = (ClusterId(log), KeyspaceDemand::default());
             assert!(shares.receive_report(NodeId(2), &DemandReport { log, demand }.encode(ClusterId(1))));
             assert_eq!(
-                shares.lock().measure(Instant::now(), MEASURE_INTERVAL).0.len(),
+                shares.0.lock().measure(Instant::now(), MEASURE_INTERVAL).0.len(),
                 paced,
                 "{log:?}"
             );

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use admin_api::key_name::{MAX_NAME_BYTES, escape};
 use admin_api::usage::{ClientRow, Row, Traffic, TrafficReport};
+use parking_lot::Mutex;
 use thiserror::Error;
 
 use super::counters::TrafficCounters;
@@ -74,7 +75,7 @@ impl TrafficSampler {
 
     /// Adds traffic to all running samples.
     pub fn record(&self, client: &ClientId, key: Option<&SampledKey>, traffic: Traffic) {
-        for sample in lock(&self.samples).entries.values_mut() {
+        for sample in self.samples.lock().entries.values_mut() {
             sample.add(client, key, traffic);
         }
     }
@@ -84,7 +85,7 @@ impl TrafficSampler {
     /// # Errors
     /// Fails if too many are running.
     pub fn start(self: &Arc<Self>, grouping: Grouping) -> Result<Sample, TooManySamplesError> {
-        let mut samples = lock(&self.samples);
+        let mut samples = self.samples.lock();
         if samples.entries.len() == MAX_SAMPLES {
             return Err(TooManySamplesError);
         }
@@ -105,14 +106,14 @@ impl TrafficSampler {
         let keys = Mutex::default();
         let stream = Arc::new(WatchStream { client, keys });
         WatchList {
-            id: lock(&self.watch_streams).insert(stream.clone()),
+            id: self.watch_streams.lock().insert(stream.clone()),
             sampler: self.clone(),
             stream,
         }
     }
 
     fn stop(&self, id: u64) -> Option<SampleCounters> {
-        let mut samples = lock(&self.samples);
+        let mut samples = self.samples.lock();
         let counters = samples.entries.remove(&id);
         self.is_active.store(!samples.entries.is_empty(), Ordering::Relaxed);
         counters
@@ -134,9 +135,9 @@ impl Sample {
             watches: 1,
             ..Traffic::default()
         };
-        let streams = Vec::from_iter(lock(&self.sampler.watch_streams).entries.values().cloned());
+        let streams = Vec::from_iter(self.sampler.watch_streams.lock().entries.values().cloned());
         for stream in streams {
-            for key in lock(&stream.keys).values() {
+            for key in stream.keys.lock().values() {
                 counters.add(&stream.client, Some(key), watch);
             }
         }
@@ -161,12 +162,12 @@ impl WatchList {
     /// Records a new watch, which counts as a request.
     pub fn insert(&self, watch: i64, key: SampledKey) {
         self.record_request(&key, false);
-        lock(&self.stream.keys).insert(watch, key);
+        self.stream.keys.lock().insert(watch, key);
     }
 
     /// Records that a watch has ended.
     pub fn remove(&self, watch: i64) {
-        lock(&self.stream.keys).remove(&watch);
+        self.stream.keys.lock().remove(&watch);
     }
 
     /// Records a request for a watch that was not created.
@@ -181,7 +182,7 @@ impl WatchList {
                 sent_bytes: bytes() as u64,
                 ..Traffic::default()
             };
-            let keys = lock(&self.stream.keys);
+            let keys = self.stream.keys.lock();
             self.sampler.record(&self.stream.client, keys.get(&watch), traffic);
         }
     }
@@ -200,7 +201,7 @@ impl WatchList {
 
 impl Drop for WatchList {
     fn drop(&mut self) {
-        lock(&self.sampler.watch_streams).entries.remove(&self.id);
+        self.sampler.watch_streams.lock().entries.remove(&self.id);
     }
 }
 
@@ -268,11 +269,6 @@ impl<T> Registry<T> {
         self.entries.insert(self.last_id, entry);
         self.last_id
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // The counters stay valid after a panic.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

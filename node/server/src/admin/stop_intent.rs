@@ -1,10 +1,10 @@
 //! A node's intent to stop. It is kept in memory, so that the `synod drain` commands of all nodes see each other even
 //! without a quorum.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use admin_api::drain::{INTENT_LIFETIME, StopIntent};
+use parking_lot::Mutex;
 
 /// The last intent, and when it was announced.
 #[derive(Default)]
@@ -13,7 +13,7 @@ pub(crate) struct IntentCell(Mutex<Option<(StopIntent, Instant)>>);
 impl IntentCell {
     /// Records `announced`, if any, and returns the intent in effect at `now`.
     pub(crate) fn update(&self, announced: Option<StopIntent>, now: Instant) -> StopIntent {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         if let Some(intent) = announced
             && !matches!(*last, Some((StopIntent::Force, _)))
         {

@@ -9,11 +9,12 @@ mod queue;
 mod record;
 
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::audit::{Event, Outcome};
 use engine::metrics::AuditMetrics;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use prometheus::Registry;
 use settings::Settings;
 use tracing::warn;
@@ -68,7 +69,7 @@ impl AuditLog {
 
 impl Drop for AuditLog {
     fn drop(&mut self) {
-        let mut state = self.0.lock();
+        let mut state = self.0.state.lock();
         state.is_closing = true;
         self.0.changed.notify_all();
         let state = self.0.wait_until(state, FLUSH_TIMEOUT, |state| state.is_closed);
@@ -82,9 +83,9 @@ impl Drop for AuditLog {
 
 impl Shared {
     fn enqueue(&self, event: Event, outcome: Outcome) {
-        let pushed = self.lock().queue.push(AuditRecord::now(event, outcome));
+        let pushed = self.state.lock().queue.push(AuditRecord::now(event, outcome));
         match pushed {
-            Ok(()) => self.changed.notify_all(),
+            Ok(()) => _ = self.changed.notify_all(),
             Err(full) => {
                 self.metrics.dropped.inc();
                 if full.is_first {
@@ -98,7 +99,7 @@ impl Shared {
         // An empty write reports an unusable file at startup.
         output.write(&[]);
         let mut summary_at = Instant::now() + SUMMARY_INTERVAL;
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         while !state.is_closed {
             let timeout = summary_at.saturating_duration_since(Instant::now());
             state = self.wait_until(state, timeout, |state| state.is_closing || state.queue.has_records());
@@ -113,25 +114,20 @@ impl Shared {
             if !records.is_empty() {
                 output.write(&records);
             }
-            state = self.lock();
+            state = self.state.lock();
             (state.in_flight, state.is_closed) = (0, is_last);
         }
         self.changed.notify_all();
     }
 
-    fn lock(&self) -> MutexGuard<'_, WriterState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn wait_until<'a>(
         &self,
-        state: MutexGuard<'a, WriterState>,
+        mut state: MutexGuard<'a, WriterState>,
         timeout: Duration,
         condition: fn(&WriterState) -> bool,
     ) -> MutexGuard<'a, WriterState> {
-        let waited = self
-            .changed
-            .wait_timeout_while(state, timeout, |state| !condition(state));
-        waited.unwrap_or_else(PoisonError::into_inner).0
+        self.changed
+            .wait_while_for(&mut state, |state| !condition(state), timeout);
+        state
     }
 }

@@ -1,10 +1,10 @@
 //! The last warnings and errors of this process. A node logs to standard error, and cannot read that back.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use admin_api::diagnostics::Warning;
 use base::clock::unix_time;
+use parking_lot::Mutex;
 
 const MAX_WARNINGS: usize = 500;
 const MAX_TEXT_BYTES: usize = 2048;
@@ -18,7 +18,7 @@ pub fn record(text: &str) {
         unix_ms: unix_time().as_millis() as u64,
         text: truncate(text),
     };
-    let mut warnings = lock();
+    let mut warnings = WARNINGS.lock();
     if warnings.len() == MAX_WARNINGS {
         warnings.pop_front();
     }
@@ -27,7 +27,7 @@ pub fn record(text: &str) {
 
 /// Returns the lines as they were logged, oldest first.
 pub(crate) fn list() -> Vec<Warning> {
-    lock().iter().cloned().collect()
+    WARNINGS.lock().iter().cloned().collect()
 }
 
 /// Cuts a long text between words, because a part of a secret would not be recognized and redacted.
@@ -37,11 +37,6 @@ fn truncate(text: &str) -> String {
     }
     let end = text.as_bytes()[..MAX_TEXT_BYTES].iter().rposition(|byte| *byte == b' ');
     format!("{} …", &text[..end.unwrap_or(0)])
-}
-
-fn lock() -> MutexGuard<'static, VecDeque<Warning>> {
-    // The list stays valid after a panic.
-    WARNINGS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -2,8 +2,8 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use prometheus::IntGauge;
 use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
@@ -41,11 +41,11 @@ impl DrillRecord {
 
     /// Records that the keyspace has just been rebuilt from the archive at `url`. Blocks.
     pub(crate) fn record_success(&self, url: String) -> io::Result<()> {
-        let _writing = lock(&self.writer);
+        let _writing = self.writer.lock();
         let unix_seconds = base::clock::unix_time().as_secs().cast_signed();
         let success = Success { url, unix_seconds };
         settings::join::write_atomically(&self.data_dir, FILE, &serde_json::to_string(&success)?)?;
-        *lock(&self.last) = Some(success);
+        *self.last.lock() = Some(success);
         Ok(())
     }
 
@@ -59,14 +59,9 @@ impl DrillRecord {
             "The last successful restore drill of the current archive that was reported to this node; 0 if there is none.",
         );
         let gauge = gauge.expect("the name is valid");
-        if let Some(last) = lock(&self.last).as_ref().filter(|last| last.url == backup.url) {
+        if let Some(last) = self.last.lock().as_ref().filter(|last| last.url == backup.url) {
             gauge.set(last.unix_seconds);
         }
         gauge.collect()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No code under these locks can leave the data inconsistent.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

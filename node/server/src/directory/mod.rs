@@ -7,13 +7,14 @@ mod observer;
 mod other_keyspaces;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use api::KeyspaceServices;
 use api::probes::{NodeKeyspaces, StartingKeyspaces};
 use axum::Router;
 use base::failure::FatalError;
 use engine::requests::RequestHandle;
+use parking_lot::RwLock;
 use status::NodeStatus;
 use tracing::error;
 
@@ -106,14 +107,14 @@ impl KeyspaceDirectory {
     /// Returns the keyspace with this name, or `None` if this node does not know it.
     #[must_use]
     pub fn find(&self, name: &str) -> Option<KeyspaceEntry> {
-        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.entries.read();
         entries.get(name).cloned()
     }
 
     /// Returns all keyspaces that this node knows.
     #[must_use]
     pub fn all(&self) -> BTreeMap<String, KeyspaceEntry> {
-        self.entries.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.entries.read().clone()
     }
 
     /// Returns the open keyspace with this name.
@@ -138,7 +139,7 @@ impl KeyspaceDirectory {
 
     /// Records why this node does not serve a keyspace. A failure is logged unless it is the same as before.
     pub(crate) fn set_unserved(&self, name: &str, reason: UnservedReason) {
-        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.entries.read();
         let is_known = matches!(entries.get(name), Some(Err(known)) if *known == reason);
         drop(entries);
         if !is_known {
@@ -150,13 +151,13 @@ impl KeyspaceDirectory {
     }
 
     pub(crate) fn put(&self, name: &str, entry: KeyspaceEntry) {
-        let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.write();
         entries.insert(name.to_owned(), entry);
     }
 
     /// Removes all keyspaces except those for which `stays` returns true.
     pub(crate) fn retain(&self, stays: impl Fn(&str) -> bool) {
-        let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.write();
         entries.retain(|name, _| stays(name));
     }
 }
@@ -167,7 +168,7 @@ impl NodeKeyspaces for KeyspaceDirectory {
     }
 
     fn statuses(&self) -> Vec<Arc<NodeStatus>> {
-        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.entries.read();
         entries.values().flatten().map(|open| open.requests.status()).collect()
     }
 }

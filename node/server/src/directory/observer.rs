@@ -4,11 +4,12 @@
 //! in batches. Vote status reports would not be enough: they lack the leader, the alarms and pending configurations.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use control::links::find_failed;
 use control::verdict::{FencedReports, LogObservation, Observation, ReplicaReport, ToleranceCache, Verdict, judge};
+use parking_lot::Mutex;
 use quorum::NodeId;
 use status::NodeStatus;
 use storage::machine::Keyspace;
@@ -150,7 +151,7 @@ impl AdminState {
         let observer = self.others.as_ref().ok_or(NoVerdictError)?.observer.clone();
         // The first analysis of a large quorum system is slow.
         let judged = tokio::task::spawn_blocking(move || {
-            let mut tolerances = observer.tolerances.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut tolerances = observer.tolerances.lock();
             judge(&observation, &mut tolerances)
         });
         let mut verdict = judged.await.map_err(|_| NoVerdictError)?;

@@ -1,10 +1,11 @@
 //! Routes frames from peers to their logs.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 use paxos::ClusterId;
 use paxos::wire::Envelope;
 use tokio::sync::{Semaphore, mpsc};
@@ -56,28 +57,24 @@ impl FrameRouter {
     pub fn connect(&self, log: ClusterId) -> mpsc::Receiver<InboundFrames> {
         let (sender, frames) = mpsc::channel(QUEUE_CAPACITY);
         let free_bytes = Arc::new(Semaphore::new(self.queue_bytes as usize));
-        self.logs_mut().insert(log, LogQueue { sender, free_bytes });
+        self.logs.write().insert(log, LogQueue { sender, free_bytes });
         frames
     }
 
     /// Unregisters a log, whose frames are dropped from now on.
     pub fn disconnect(&self, log: ClusterId) {
-        self.logs_mut().remove(&log);
-    }
-
-    fn logs_mut(&self) -> std::sync::RwLockWriteGuard<'_, BTreeMap<ClusterId, LogQueue>> {
-        self.logs.write().unwrap_or_else(PoisonError::into_inner)
+        self.logs.write().remove(&log);
     }
 
     /// Returns the queue of the only registered log, or `None` unless there is exactly one. A single log can receive
     /// all frames, because its core ignores those for other logs.
     fn only(&self) -> Option<LogQueue> {
-        let logs = self.logs.read().unwrap_or_else(PoisonError::into_inner);
+        let logs = self.logs.read();
         logs.values().next().filter(|_| logs.len() == 1).cloned()
     }
 
     fn log(&self, log: ClusterId) -> Option<LogQueue> {
-        let logs = self.logs.read().unwrap_or_else(PoisonError::into_inner);
+        let logs = self.logs.read();
         logs.get(&log).cloned()
     }
 }

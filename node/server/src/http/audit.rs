@@ -1,9 +1,10 @@
 //! The audit event of one request on the admin port.
 
 use std::fmt::Display;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use base::audit::{Event, Outcome};
+use parking_lot::Mutex;
 
 /// The event of a request, to which its handler adds what only the body tells. Clones share the event.
 ///
@@ -48,22 +49,17 @@ impl AuditEntry {
 
     /// Leaves the request out of the audit log, unless it is denied.
     pub(super) fn skip(&self) {
-        self.lock().is_skipped = true;
+        self.0.lock().is_skipped = true;
     }
 
     /// Records the event. Later calls have no effect.
     pub(super) fn record(&self, outcome: Outcome) {
-        self.lock().record(outcome);
+        self.0.lock().record(outcome);
     }
 
     fn update(&self, change: impl FnOnce(Event) -> Event) {
-        let mut pending = self.lock();
+        let mut pending = self.0.lock();
         pending.event = pending.event.take().map(change);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, PendingEvent> {
-        // No code under this lock can leave the data inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,7 +2,7 @@
 //! logs and the metrics.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use control::permits::{EndReason, ReturnDecision, decide_return, may_hold};
@@ -59,8 +59,10 @@ impl MaintenanceManager {
         };
         let (permits, status) = (self.cached_permits()?, self.logs.default.status());
         if status.role == Role::Leader {
-            let expired =
-                lock(&self.timers).expired(self.clock.now(), &permits, |node| status.member(node.0).is_some());
+            let expired = self
+                .timers
+                .lock()
+                .expired(self.clock.now(), &permits, |node| status.member(node.0).is_some());
             for (change, reason) in expired {
                 self.end(change, reason).await?;
             }
@@ -86,12 +88,12 @@ impl MaintenanceManager {
 
     /// Returns the remaining time of a permit, counted from when this process learned of it.
     pub(crate) fn remaining(&self, node: NodeId, permit: &MaintenancePermit) -> Duration {
-        lock(&self.timers).remaining(self.clock.now(), node, permit)
+        self.timers.lock().remaining(self.clock.now(), node, permit)
     }
 
     /// Records whether a request for a permit was granted, for the wait metric.
     pub(super) fn record_outcome(&self, node: NodeId, is_granted: bool) {
-        let (mut rejections, now) = (lock(&self.rejections), self.clock.now());
+        let (mut rejections, now) = (self.rejections.lock(), self.clock.now());
         if is_granted {
             rejections.remove(&node);
         } else {
@@ -102,7 +104,7 @@ impl MaintenanceManager {
     /// Starts the timers of new permits, and publishes the permits to the logs and the metrics.
     pub(super) fn publish(&self) {
         // The lock is held throughout, so that a concurrent call cannot publish an older list afterwards.
-        let mut timers = lock(&self.timers);
+        let mut timers = self.timers.lock();
         let Ok(permits) = self.cached_permits() else { return };
         timers.observe(self.clock.now(), &permits);
         let nodes: BTreeSet<NodeId> = permits.nodes.keys().copied().collect();
@@ -113,13 +115,9 @@ impl MaintenanceManager {
 
     /// Returns the longest current wait for a permit, and forgets the nodes that no longer wait.
     fn longest_wait(&self) -> Duration {
-        let (mut rejections, now) = (lock(&self.rejections), self.clock.now());
+        let (mut rejections, now) = (self.rejections.lock(), self.clock.now());
         rejections.retain(|_, (_, last)| now.since(*last) < WAITER_TIMEOUT);
         let waits = rejections.values().map(|(first, last)| last.since(*first));
         waits.max().unwrap_or_default()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -13,7 +13,7 @@
 mod expiry;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::audit::{Event, Outcome};
@@ -27,6 +27,7 @@ use control::view::{ClusterView, DEFAULT_KEYSPACE};
 use engine::metrics::MaintenanceMetrics;
 use engine::peer_versions::{self, VersionError};
 use engine::requests::RequestError;
+use parking_lot::Mutex;
 use paxos::{Slot, Time};
 use quorum::NodeId;
 use status::capacity::commits_on_reserve;

@@ -1,6 +1,6 @@
 //! The serving side of self-join: handles a join request, and makes the membership change for it.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::audit::{Actor, Event, Outcome};
@@ -8,6 +8,7 @@ use base::clock::Clock;
 use control::join::{self, Admission, JoinError, JoinRequest, MemberHistory};
 use control::permits::may_hold;
 use engine::requests::RequestError;
+use parking_lot::{Mutex, MutexGuard};
 use paxos::RiskWaivers;
 use quorum::{Member, NodeId};
 use tokio::time::{sleep, timeout};
@@ -98,7 +99,7 @@ impl JoinHandler {
     }
 
     fn updated_history(&self) -> MutexGuard<'_, MemberHistory> {
-        let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut history = self.history.lock();
         let status = self.logs.default.status();
         let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
         let has_started = |node: NodeId| status.member(node.0).is_some_and(|member| member.started == Some(true));

@@ -1,9 +1,10 @@
 //! The state of all links in the cluster. Each node reports its own links to its peers.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use quorum::NodeId;
 use tokio::time::{sleep, timeout};
 
@@ -100,13 +101,13 @@ pub(crate) struct ReportTable(Mutex<Reports>);
 impl ReportTable {
     /// Stores a report, and returns the previous one.
     pub(super) fn insert(&self, node: NodeId, report: LinkReport) -> Option<Arc<LinkReport>> {
-        let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reports = self.0.lock();
         Some(reports.insert(node, (Arc::new(report), Instant::now()))?.0)
     }
 
     /// Returns the reports that have not expired.
     pub(crate) fn current(&self) -> Reports {
-        let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reports = self.0.lock();
         reports.retain(|_, (_, arrived)| arrived.elapsed() < REPORT_LIFETIME);
         reports.clone()
     }

@@ -21,9 +21,10 @@ pub(crate) mod message;
 pub(crate) mod residency;
 pub(crate) mod socket;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quinn::Endpoint;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{sleep, timeout};
@@ -74,7 +75,7 @@ impl Detours {
 
     /// Returns the endpoint of detours, or `None` after shutdown.
     pub(crate) fn endpoint(&self) -> Option<Endpoint> {
-        self.endpoint.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.endpoint.lock().clone()
     }
 
     /// Waits until the stopping links have flushed their detours, and closes the endpoint.
@@ -85,7 +86,7 @@ impl Detours {
             }
         };
         let _ = timeout(FLUSH_TIMEOUT, flushed).await;
-        let endpoint = self.endpoint.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let endpoint = self.endpoint.lock().take();
         if let Some(endpoint) = endpoint {
             endpoint.close(CLOSE_SHUTDOWN, b"shutting down");
             let _ = timeout(FLUSH_INTERVAL, endpoint.wait_idle()).await;

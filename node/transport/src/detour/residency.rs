@@ -5,8 +5,8 @@
 //! changes its forwarder, so retransmissions cannot take another path either.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{PoisonError, RwLock};
 
+use parking_lot::RwLock;
 use quorum::NodeId;
 
 use crate::frames::FrameScope;
@@ -35,7 +35,7 @@ impl Residency {
         match scope {
             FrameScope::Direct => false,
             FrameScope::Log(log) if self.is_restricted(log) => {
-                let logs = self.members.read().unwrap_or_else(PoisonError::into_inner);
+                let logs = self.members.read();
                 logs.get(&log).is_some_and(|members| members.contains(&forwarder))
             }
             FrameScope::Log(_) | FrameScope::Cluster => true,
@@ -44,7 +44,7 @@ impl Residency {
 
     /// Returns the number of logs that this node shares with `peer`, and whose frames may pass none of `forwarders`.
     pub(crate) fn count_blocked(&self, peer: NodeId, forwarders: &[NodeId]) -> usize {
-        let logs = self.members.read().unwrap_or_else(PoisonError::into_inner);
+        let logs = self.members.read();
         let is_blocked = |members: &&BTreeSet<NodeId>| {
             members.contains(&peer) && !forwarders.iter().any(|node| members.contains(node))
         };
@@ -57,7 +57,7 @@ impl Residency {
 
     /// Stores the members of a restricted log, and returns those that are new.
     fn set_members(&self, log: u64, members: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-        let mut logs = self.members.write().unwrap_or_else(PoisonError::into_inner);
+        let mut logs = self.members.write();
         let before = logs.remove(&log).unwrap_or_default();
         if members.is_empty() || !self.is_restricted(log) {
             return BTreeSet::new();

@@ -3,10 +3,11 @@
 use std::io::{self, IoSliceMut};
 use std::net::{Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use quorum::NodeId;
@@ -85,7 +86,7 @@ impl AsyncUdpSocket for DetourSocket {
         buffers: &mut [IoSliceMut<'_>],
         meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        let mut received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut received = self.received.lock();
         while let Poll::Ready(Some((address, packet))) = received.poll_recv(cx) {
             if let Some(buffer) = buffers[0].get_mut(..packet.len()) {
                 buffer.copy_from_slice(&packet);

@@ -15,11 +15,11 @@ mod resolver;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use quinn::{ClientConfig, Connection, Endpoint};
 use quorum::NodeId;
 use tokio::time::{Instant, sleep, timeout};
@@ -65,14 +65,14 @@ impl AddressBook {
     /// Records the address of an outbound connection, even if the peer goes on to reject it.
     fn record_outbound(&self, node: NodeId, connection: &Connection) {
         if let Some(address) = direct_address(connection) {
-            self.peers().entry(node).or_default().reached = Some(address);
+            self.peers.lock().entry(node).or_default().reached = Some(address);
         }
     }
 
     /// Records the address of an inbound connection.
     pub(crate) fn record_inbound(&self, node: NodeId, connection: &Connection) {
         if let Some(address) = direct_address(connection) {
-            self.peers().entry(node).or_default().source = Some((address, Instant::now()));
+            self.peers.lock().entry(node).or_default().source = Some((address, Instant::now()));
         }
     }
 
@@ -80,17 +80,13 @@ impl AddressBook {
     pub(crate) fn resolves_to(&self, name: &str, address: SocketAddr) -> bool {
         self.resolver.last_addresses(name).contains(&canonical(address))
     }
-
-    fn peers(&self) -> MutexGuard<'_, BTreeMap<NodeId, KnownAddresses>> {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Transport {
     /// Returns the nodes that have just tried to open a link to this one, each with the address that it came from.
     #[must_use]
     pub fn inbound_peers(&self) -> Vec<PeerAddress> {
-        let peers = self.shared.addresses.peers();
+        let peers = self.shared.addresses.peers.lock();
         let recent = peers.iter().filter_map(|(node, known)| {
             let (address, _) = known.source.filter(|(_, at)| at.elapsed() < SOURCE_LIFETIME)?;
             Some(PeerAddress {
@@ -241,7 +237,7 @@ impl Dial<'_> {
         if lookup.is_pending_within(LOOKUP_HEAD_START) {
             return Vec::new();
         }
-        let known = self.shared.addresses.peers().get(&self.node).copied();
+        let known = self.shared.addresses.peers.lock().get(&self.node).copied();
         let KnownAddresses { reached, source } = known.unwrap_or_default();
         let mut addresses = lookup.addresses().to_vec();
         if fallbacks != Fallbacks::None && !lookup.has_succeeded() {

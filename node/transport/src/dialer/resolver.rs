@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::net::lookup_host;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -35,7 +36,7 @@ impl Resolver {
         if let Ok(address) = name.parse() {
             return vec![canonical(address)];
         }
-        let mut lookups = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lookups = self.0.lock();
         lookups.get_mut(name).map_or_else(Vec::new, |lookup| {
             lookup.refresh();
             lookup.addresses().to_vec()
@@ -47,7 +48,7 @@ impl Resolver {
         if let Ok(address) = name.parse() {
             return Lookup::finished(vec![canonical(address)]);
         }
-        let mut lookups = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lookups = self.0.lock();
         let mut previous = lookups.remove(name);
         previous.iter_mut().for_each(Lookup::refresh);
         let lookup = match previous {
@@ -165,7 +166,7 @@ mod tests {
         for number in 0..MAX_NAMES + 10 {
             resolver.lookup(&format!("db{number}")).wait().await;
         }
-        assert_eq!(resolver.0.lock().expect("not poisoned").len(), MAX_NAMES);
+        assert_eq!(resolver.0.lock().len(), MAX_NAMES);
         assert!(!resolver.lookup(&format!("db{MAX_NAMES}")).is_first());
     }
 }

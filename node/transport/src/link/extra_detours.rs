@@ -3,7 +3,7 @@
 //! Each is a [`PeerLink`] with its own queues and one fixed forwarder. Its ALPN protocol tells the peer that the
 //! connection replaces no other.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -28,7 +28,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 impl PeerLink {
     /// Returns the extra detour for frames that the link's own connection may not carry.
     pub(crate) fn find_extra_detour(&self, scope: FrameScope) -> Option<Arc<PeerLink>> {
-        let extras = self.extra_detours.read().unwrap_or_else(PoisonError::into_inner);
+        let extras = self.extra_detours.read();
         let permits = |forwarder| self.residency.permits(scope, forwarder);
         let (_, extra) = extras.iter().find(|(forwarder, _)| permits(**forwarder))?;
         (!permits(self.forwarder()?)).then(|| extra.clone())
@@ -106,8 +106,8 @@ impl PeerLink {
         match opened.await {
             Ok((outbound, streams)) => {
                 let _writers = extra.start_writers(&outbound, streams, None);
-                *extra.outbound() = Some(outbound.clone());
-                let extras = || self.extra_detours.write().unwrap_or_else(PoisonError::into_inner);
+                *extra.outbound.lock() = Some(outbound.clone());
+                let extras = || self.extra_detours.write();
                 extras().insert(forwarder, extra.clone());
                 self.record_reconnection();
                 info!(

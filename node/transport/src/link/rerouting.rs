@@ -1,7 +1,6 @@
 //! Dials a detour when the path to a peer has failed, or when there is a better forwarder.
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use quorum::NodeId;
@@ -94,7 +93,7 @@ impl PeerLink {
             let works = candidates
                 .iter()
                 .any(|candidate| Some(candidate.forwarder) == in_use && candidate.blocked_logs <= best.blocked_logs);
-            let mut hold_down = self.forwarder_hold_down.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut hold_down = self.forwarder_hold_down.lock();
             let delay = match current {
                 Some(_) if works => hold_down.time(),
                 Some(_) => Duration::ZERO,

@@ -8,10 +8,10 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Stdio;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use parking_lot::Mutex;
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{AuthenticateRequest, PutRequest, RangeRequest};
@@ -149,8 +149,8 @@ impl MigrationScenario {
         let is_early = self.sabotage == Some(DeliberateBug::EarlyBackup);
         if is_early {
             self.save(&file, random).await;
-            let known = self.acknowledged().len();
-            while self.acknowledged().len() < known + 2 && !self.has_violation() {
+            let known = self.acknowledged.lock().len();
+            while self.acknowledged.lock().len() < known + 2 && !self.has_violation() {
                 sleep(RETRY_DELAY).await;
             }
         }
@@ -274,7 +274,7 @@ impl MigrationScenario {
                 )
             };
             if let Ok(Some(revision)) = timeout(REQUEST_TIMEOUT, written).await {
-                self.acknowledged().insert(key, revision);
+                self.acknowledged.lock().insert(key, revision);
             }
             sleep(RETRY_DELAY).await;
         }
@@ -283,7 +283,7 @@ impl MigrationScenario {
     /// Reads all keys from a store, retrying until it responds, and checks the result.
     async fn check(&self, store: TargetStore, random: &mut Random) {
         while !self.has_violation() {
-            let (expected, port) = (self.acknowledged().clone(), self.port(store, random));
+            let (expected, port) = (self.acknowledged.lock().clone(), self.port(store, random));
             let all = || RangeRequest {
                 key: "\0".into(),
                 range_end: "\0".into(),
@@ -318,10 +318,6 @@ impl MigrationScenario {
             }
             sleep(RETRY_DELAY).await;
         }
-    }
-
-    fn acknowledged(&self) -> MutexGuard<'_, BTreeMap<String, i64>> {
-        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn has_violation(&self) -> bool {

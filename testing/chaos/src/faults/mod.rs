@@ -15,9 +15,10 @@ mod processes;
 mod tenant;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::cluster::Cluster;
@@ -95,32 +96,32 @@ pub(crate) struct AttemptCounts {
 
 impl FaultCounters {
     pub(crate) fn count_fault(&self, kind: &'static str) {
-        let mut faults = self.faults.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut faults = self.faults.lock();
         *faults.entry(kind).or_default() += 1;
     }
 
     pub(crate) fn count_change(&self, kind: &'static str, done: bool) {
-        let mut changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut changes = self.changes.lock();
         let tries = changes.entry(kind).or_default();
         tries.done += u64::from(done);
         tries.failed += u64::from(!done);
     }
 
     pub(crate) fn count_promises(&self, kind: &'static str, counts: PromiseCounts) {
-        let mut promises = self.promises.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut promises = self.promises.lock();
         promises.entry(kind).or_default().merge(counts);
     }
 
     pub(crate) fn promises(&self) -> BTreeMap<&'static str, PromiseCounts> {
-        self.promises.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.promises.lock().clone()
     }
 
     pub(crate) fn faults(&self) -> BTreeMap<&'static str, u64> {
-        self.faults.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.faults.lock().clone()
     }
 
     pub(crate) fn changes(&self) -> BTreeMap<&'static str, AttemptCounts> {
-        self.changes.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.changes.lock().clone()
     }
 }
 

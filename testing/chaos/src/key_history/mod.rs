@@ -18,10 +18,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::Context;
+use parking_lot::Mutex;
 use serde_json::json;
 use test_common::random::Random;
 
@@ -130,7 +131,7 @@ impl KeyHistory {
     pub(crate) fn open(path: &Path) -> anyhow::Result<KeyHistory> {
         let file = File::create(path).with_context(|| format!("cannot write {}", path.display()))?;
         let history = KeyHistory::empty();
-        history.lock().file = Some(BufWriter::new(file));
+        history.inner.lock().file = Some(BufWriter::new(file));
         Ok(history)
     }
 
@@ -167,10 +168,6 @@ impl KeyHistory {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HistoryState> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the microseconds since the history began.
     pub(crate) fn now(&self) -> u64 {
         u64::try_from(self.start.elapsed().as_micros()).unwrap_or(u64::MAX)
@@ -178,7 +175,7 @@ impl KeyHistory {
 
     /// Draws a client's next request to this node, and records its start.
     pub(crate) fn begin(&self, client: u64, node: u64, random: &mut Random) -> KvClientAction {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let Some(PlannedOperation { request, key_ops, last }) = inner.draw(random) else {
             return if inner.keys.is_empty() {
                 KvClientAction::Finished
@@ -207,7 +204,7 @@ impl KeyHistory {
     /// Records the outcome of an operation. If it was a key's last read, returns the key, which the caller checks
     /// outside the lock.
     pub(crate) fn end(&self, job: &OpenOperation, outcome: &KvOutcome) -> Option<ClosedKey> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let at = self.now();
         inner.log_operation(job, outcome, at);
         inner.count(job, outcome);
@@ -232,7 +229,7 @@ impl KeyHistory {
 
     /// Records the result of a key's check.
     pub(crate) fn record_result(&self, verdict: CheckedKey) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.tally.keys += 1;
         inner.tally.undecided += u64::from(verdict.result.undecided);
         inner.retired.insert(verdict.name, verdict.result.last);
@@ -242,13 +239,13 @@ impl KeyHistory {
     }
 
     pub(crate) fn report_violation(&self, violation: Violation) {
-        self.lock().report_violation(violation);
+        self.inner.lock().report_violation(violation);
     }
 
     /// Writes an event other than an operation to the history file.
     pub(crate) fn note(&self, what: &str) {
         let at = self.now();
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.line(&json!({ "at_us": at, "event": what }));
         if let Some(file) = &mut inner.file {
             // A round without clients would take minutes to fill the buffer.
@@ -258,7 +255,7 @@ impl KeyHistory {
 
     /// Starts or stops measuring outages, which are periods in which no client gets a response.
     pub(crate) fn measure(&self, on: bool) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.end_outage();
         inner.measuring = on;
         inner.last_done = Instant::now();
@@ -266,7 +263,7 @@ impl KeyHistory {
 
     /// Stops issuing new operations, and closes all keys.
     pub(crate) fn finish(&self) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.finishing = true;
         for id in std::mem::take(&mut inner.active) {
             if inner.keys[&id].open == 0 {
@@ -277,32 +274,36 @@ impl KeyHistory {
 
     /// Returns the number of successful operations so far.
     pub(crate) fn done(&self) -> u64 {
-        self.lock().tally.done()
+        self.inner.lock().tally.done()
     }
 
     /// Returns the acknowledged writes by revision: the key, and the number written, or 0 for a deletion.
     pub(crate) fn acknowledged(&self) -> BTreeMap<i64, (String, u64)> {
-        self.lock().revisions.clone()
+        self.inner.lock().revisions.clone()
     }
 
     /// Returns whether the last write that a node acknowledged was sent after this time.
     pub(crate) fn has_written_since(&self, node: u64, time: u64) -> bool {
-        self.lock().last_writes.get(&node).is_some_and(|sent| *sent > time)
+        self.inner
+            .lock()
+            .last_writes
+            .get(&node)
+            .is_some_and(|sent| *sent > time)
     }
 
     /// Removes and returns the first violation.
     pub(crate) fn take_violation(&self) -> Option<Violation> {
-        let violations = &mut self.lock().violations;
+        let violations = &mut self.inner.lock().violations;
         (!violations.is_empty()).then(|| violations.remove(0))
     }
 
     pub(crate) fn has_violation(&self) -> bool {
-        !self.lock().violations.is_empty()
+        !self.inner.lock().violations.is_empty()
     }
 
     /// Compares the whole store with the final state of each key.
     pub(crate) fn compare(&self, content: &[(String, StoredEntry)]) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let found: BTreeMap<&str, &StoredEntry> = content.iter().map(|(key, entry)| (&key[..], entry)).collect();
         let mut wrong = Vec::new();
         for (key, last) in &inner.retired {
@@ -325,7 +326,7 @@ impl KeyHistory {
 
     /// Flushes the history file, and returns the counters and violations.
     pub(crate) fn close(&self) -> (OperationStats, Vec<Violation>) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if let Some(file) = &mut inner.file {
             // If the disk is full, the file is simply truncated.
             let _ = file.flush();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use anyhow::{Context as _, anyhow};
 use client::connection::root_cause;
 use hyper_util::rt::TokioIo;
 use layout::Ports;
+use parking_lot::Mutex;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -53,31 +54,27 @@ impl Connector {
         }
     }
 
-    fn nodes(&self) -> MutexGuard<'_, BTreeMap<u64, RunningNode>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records that a node runs on this host, or has stopped.
     pub(super) fn set_host(&self, node: u64, host: Option<Host>) {
         let channels = BTreeMap::new();
         match host {
-            Some(host) => self.nodes().insert(node, RunningNode { host, channels }),
-            None => self.nodes().remove(&node),
+            Some(host) => self.nodes.lock().insert(node, RunningNode { host, channels }),
+            None => self.nodes.lock().remove(&node),
         };
     }
 
     pub(super) fn pick_node(&self, random: &mut Random) -> Option<u64> {
-        let nodes = Vec::from_iter(self.nodes().keys().copied());
+        let nodes = Vec::from_iter(self.nodes.lock().keys().copied());
         (!nodes.is_empty()).then(|| *random.pick(&nodes))
     }
 
     /// Returns the connection that the clients of a keyspace share at a node. It reconnects by itself.
     pub(super) async fn share(&self, node: u64, keyspace: &str, client: Option<&str>) -> anyhow::Result<Channel> {
-        if let Some(channel) = self.nodes().get(&node).and_then(|it| it.channels.get(keyspace)) {
+        if let Some(channel) = self.nodes.lock().get(&node).and_then(|it| it.channels.get(keyspace)) {
             return Ok(channel.clone());
         }
         let channel = self.connect(node, keyspace, client).await?;
-        if let Some(running) = self.nodes().get_mut(&node) {
+        if let Some(running) = self.nodes.lock().get_mut(&node) {
             running.channels.insert(keyspace.to_owned(), channel.clone());
         }
         Ok(channel)
@@ -85,7 +82,7 @@ impl Connector {
 
     /// Connects to a keyspace at a node, with the certificate of the tenant's `client` if there is one.
     pub(super) async fn connect(&self, node: u64, keyspace: &str, client: Option<&str>) -> anyhow::Result<Channel> {
-        let host = self.nodes().get(&node).context("the node is down")?.host;
+        let host = self.nodes.lock().get(&node).context("the node is down")?.host;
         let name = match keyspace {
             "default" => host.name(),
             _ => format!("{keyspace}.{DOMAIN}"),

@@ -1,10 +1,11 @@
 //! The client of one keyspace. It keeps writing new keys, and records them in the keyspace's ledger.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use parking_lot::{Mutex, MutexGuard};
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{AuthenticateRequest, PutRequest, RangeRequest};
@@ -67,11 +68,7 @@ impl super::Lifetime {
 
 impl Writer {
     pub(super) fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn token(&self) -> MutexGuard<'_, Option<AsciiMetadataValue>> {
-        self.token.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ledger.lock()
     }
 
     async fn run(self: Arc<Writer>, mut random: Random) {
@@ -91,16 +88,16 @@ impl Writer {
     pub(super) async fn connect(&self, node: u64) -> anyhow::Result<Channel> {
         let client = (self.access == Access::Certificate).then_some(APPLICATION);
         let channel = self.connector.share(node, &self.keyspace, client).await?;
-        if self.access == Access::Password && self.token().is_none() {
+        if self.access == Access::Password && self.token.lock().is_none() {
             let token = log_in(&channel, "root", ROOT_PASSWORD).await?;
-            *self.token() = Some(token.parse()?);
+            *self.token.lock() = Some(token.parse()?);
         }
         Ok(channel)
     }
 
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        if let Some(token) = self.token().clone() {
+        if let Some(token) = self.token.lock().clone() {
             request.metadata_mut().insert("token", token);
         }
         request
@@ -109,7 +106,7 @@ impl Writer {
     async fn call<T>(&self, call: impl Future<Output = Result<Response<T>, Status>>) -> anyhow::Result<T> {
         with_timeout(call).await.map_err(|status| {
             if matches!(status.code(), Code::Unauthenticated | Code::InvalidArgument) {
-                self.token().take();
+                self.token.lock().take();
             }
             anyhow!("{:?}: {}", status.code(), status.message())
         })

@@ -10,7 +10,7 @@ mod locks;
 mod watchers;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use crate::key_history::{KeyHistory, Violation};
@@ -18,6 +18,7 @@ use crate::wire::lease::HeldLock;
 use crate::wire::{StoredEntry, WatchSpec, WatchUpdate};
 use leases::LeaseHistory;
 use locks::LockHistory;
+use parking_lot::Mutex;
 use watchers::WatcherSet;
 
 /// The prefix of the keys that are attached to a lease.
@@ -69,18 +70,14 @@ impl WatchHistory {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HistoryState> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Counts an ordinary occurrence, such as a granted lease. The counts show that the run has actually exercised each
     /// feature.
     pub(crate) fn count(&self, what: &'static str) {
-        *self.lock().counts.entry(what).or_default() += 1;
+        *self.inner.lock().counts.entry(what).or_default() += 1;
     }
 
     pub(crate) fn counts(&self) -> BTreeMap<&'static str, u64> {
-        self.lock().counts.clone()
+        self.inner.lock().counts.clone()
     }
 
     fn report(&self, verdict: Result<(), Violation>) {
@@ -91,12 +88,12 @@ impl WatchHistory {
 
     /// Adds a watcher and returns its number.
     pub(crate) fn add_watcher(&self, interest: WatchSpec) -> usize {
-        self.lock().watchers.add(interest)
+        self.inner.lock().watchers.add(interest)
     }
 
     /// Returns the revision from which a watcher must continue, or `None` if it has all events.
     pub(crate) fn next_revision(&self, watcher: usize) -> Option<i64> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let known = inner.watchers.known(watcher);
         inner.end.is_none_or(|end| known < end).then_some(known + 1)
     }
@@ -104,7 +101,7 @@ impl WatchHistory {
     /// Records and checks a response that a watcher has received from a node.
     pub(crate) fn on_response(&self, watcher: usize, node: u64, heard: &WatchUpdate) {
         let now = Instant::now();
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let mut verdict = inner.watchers.receive(watcher, node, heard);
         if let WatchUpdate::Events(events) = heard {
             *inner.counts.entry("events told").or_default() += events.len() as u64;
@@ -119,18 +116,18 @@ impl WatchHistory {
 
     /// Records that a lease was confirmed for `seconds`, counted from `asked`.
     pub(crate) fn on_renewed(&self, lease: i64, asked: Instant, seconds: i64) {
-        let verdict = self.lock().leases.on_renewed(lease, asked, seconds);
+        let verdict = self.inner.lock().leases.on_renewed(lease, asked, seconds);
         self.report(verdict);
     }
 
     /// Records that a client is about to revoke its lease, which may then end at any time.
     pub(crate) fn on_revoking(&self, lease: i64) {
-        self.lock().leases.on_revoking(lease);
+        self.inner.lock().leases.on_revoking(lease);
     }
 
     /// Records that a client has learned that its lease no longer exists.
     pub(crate) fn ended(&self, lease: i64, sign: &str) {
-        let verdict = self.lock().leases.ended(lease, Instant::now(), sign);
+        let verdict = self.inner.lock().leases.ended(lease, Instant::now(), sign);
         self.report(verdict);
     }
 
@@ -141,7 +138,7 @@ impl WatchHistory {
 
     /// Records that a client has acquired the lock.
     pub(crate) fn on_acquired(&self, held: HeldLock) {
-        self.lock().locks.on_acquired(held);
+        self.inner.lock().locks.on_acquired(held);
     }
 
     /// Reports that the key of a lock has vanished, although its holder has not unlocked it and its lease is alive.
@@ -155,12 +152,12 @@ impl WatchHistory {
 
     /// Sets the last revision for which there are events.
     pub(crate) fn set_final_revision(&self, revision: i64) {
-        self.lock().end = Some(revision);
+        self.inner.lock().end = Some(revision);
     }
 
     /// Runs the final checks against the store's `content`, after all watchers have received all events.
     pub(crate) fn check(&self, content: &[(String, StoredEntry)]) {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let verdicts = [
             inner.watchers.check(content, &self.history.acknowledged()),
             inner.locks.check(&inner.watchers.events),

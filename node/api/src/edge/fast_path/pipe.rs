@@ -2,10 +2,11 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, BytesMut};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// hyper's writes block while this many bytes are waiting for the fast path to take them.
@@ -34,11 +35,6 @@ pub(super) fn pipe() -> (FastPathEnd, HyperEnd) {
     (FastPathEnd(shared.clone()), HyperEnd(shared))
 }
 
-fn lock(shared: &Mutex<PipeBuffers>) -> MutexGuard<'_, PipeBuffers> {
-    // A panic while this lock is held also closes the connection, so poisoning can be ignored.
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn wake(waker: &mut Option<Waker>) {
     if let Some(waker) = waker.take() {
         waker.wake();
@@ -58,7 +54,7 @@ fn append(to: &mut BytesMut, from: &mut BytesMut) {
 impl FastPathEnd {
     /// Moves `bytes` into the pipe. Returns the number of bytes that hyper has not read yet.
     pub(super) fn send(&self, bytes: &mut BytesMut) -> usize {
-        let mut shared = lock(&self.0);
+        let mut shared = self.0.lock();
         if !bytes.is_empty() {
             append(&mut shared.to_hyper, bytes);
             wake(&mut shared.reader);
@@ -68,14 +64,14 @@ impl FastPathEnd {
 
     /// Signals EOF to hyper.
     pub(super) fn close(&self) {
-        let mut shared = lock(&self.0);
+        let mut shared = self.0.lock();
         shared.eof = true;
         wake(&mut shared.reader);
     }
 
     /// Moves the bytes that hyper has written to `to`.
     pub(super) fn receive(&self, to: &mut BytesMut) {
-        let mut shared = lock(&self.0);
+        let mut shared = self.0.lock();
         if !shared.from_hyper.is_empty() {
             append(to, &mut shared.from_hyper);
             wake(&mut shared.writer);
@@ -85,7 +81,7 @@ impl FastPathEnd {
 
 impl AsyncRead for HyperEnd {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let mut shared = lock(&self.0);
+        let mut shared = self.0.lock();
         if shared.to_hyper.is_empty() {
             if shared.eof {
                 return Poll::Ready(Ok(()));
@@ -113,7 +109,7 @@ impl AsyncWrite for HyperEnd {
         cx: &mut Context<'_>,
         chunks: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let mut shared = lock(&self.0);
+        let mut shared = self.0.lock();
         if shared.from_hyper.len() >= MAX_BUFFERED_BYTES {
             shared.writer = Some(cx.waker().clone());
             return Poll::Pending;

@@ -1,14 +1,15 @@
 //! A response that is being sent, and that may be evicted and resumed meanwhile.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{EvictedError, Placement, RESUMABLE_STALL_TIMEOUT, Reservation, STALL_TIMEOUT, lock};
+use super::{EvictedError, Placement, RESUMABLE_STALL_TIMEOUT, Reservation, STALL_TIMEOUT};
 
 /// The unsent chunks of one response.
 pub(crate) struct UnsentResponse {
@@ -112,31 +113,31 @@ impl UnsentResponse {
 
     /// Returns the number of bytes that are not sent yet.
     pub(crate) fn queued_bytes(&self) -> usize {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         state.queued_bytes + state.continuation.as_ref().map_or(0, |(bytes, _)| *bytes)
     }
 
     /// Appends `bytes` that are not in memory, and of which `read` yields the first piece.
     pub(crate) fn continue_with(&self, bytes: usize, read: RepeatedRead) {
-        lock(&self.state).continuation = Some((bytes, read));
+        self.state.lock().continuation = Some((bytes, read));
     }
 
     /// Lets the response survive preemptions, and one stall. `read_again` is called only if it can be evicted at all.
     pub(crate) fn allow_resuming(&self, read_again: impl FnOnce() -> RepeatedRead) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.read_again = state.reservation.placement.map(|_| read_again());
     }
 
     /// Returns the unsent part of an evicted response, if that can be read again, or else the response's next piece.
     pub(crate) async fn resume(self: Arc<Self>) -> Result<Arc<UnsentResponse>, EvictedError> {
-        let continuation = lock(&self.state).take_continuation();
+        let continuation = self.state.lock().take_continuation();
         if let Some(read) = continuation {
             let next_piece = read();
-            return next_piece.await.ok_or_else(|| lock(&self.state).error());
+            return next_piece.await.ok_or_else(|| self.state.lock().error());
         }
 
         let (read_again, unsent_bytes, cause, error) = {
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             state.reservation.client.set_stalled(false);
             (
                 state.read_again.take(),
@@ -148,7 +149,7 @@ impl UnsentResponse {
         let read_again = read_again.ok_or(error)?;
         let read = read_again();
         let response = read.await.ok_or(error)?;
-        let mut state = lock(&response.state);
+        let mut state = response.state.lock();
         state.keep_last(unsent_bytes);
         state.read_again = (cause == Some(EvictionCause::Preempted)).then_some(read_again);
         drop(state);
@@ -158,7 +159,7 @@ impl UnsentResponse {
     /// Returns the next chunk, and releases the memory of the previous one. Fails if that chunk is not in memory, and
     /// the caller must [resume](UnsentResponse::resume) the response.
     pub(crate) fn next(&self) -> Result<Option<Bytes>, EvictedError> {
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.state.lock();
         if state.eviction.is_some() {
             return Err(state.error());
         }

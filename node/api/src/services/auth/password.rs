@@ -3,9 +3,10 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
@@ -93,7 +94,7 @@ impl PasswordHasher {
         let client = LoginClient::new(address, self.hasher.hash_one(name));
         let (grant_permits, permit) = oneshot::channel();
 
-        let mut logins = self.lock();
+        let mut logins = self.logins.lock();
         if name.len() + password.len() > LARGE_LOGIN_BYTES && logins.queue.count() >= MAX_LARGE_LOGINS {
             return Err(queue_full_error());
         }
@@ -110,7 +111,7 @@ impl PasswordHasher {
     /// Gives the free permits to the next logins in the queue.
     fn grant_permits(&self) {
         loop {
-            let mut logins = self.lock();
+            let mut logins = self.logins.lock();
             let next = if logins.free > 0 { logins.queue.pop() } else { None };
             let Some(next) = next else { return };
             logins.free -= 1;
@@ -118,11 +119,6 @@ impl PasswordHasher {
             // If the login was cancelled, the permit is dropped and passes to the next login.
             let _ = next.send(HashPermit(self.clone()));
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HasherState> {
-        // No code under this lock can leave the data inconsistent.
-        self.logins.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -182,7 +178,7 @@ impl QueuedLogin {
         mut self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
-        self.passwords.lock().queue.mark_ready(self.number);
+        self.passwords.logins.lock().queue.mark_ready(self.number);
         self.passwords.grant_permits();
 
         let granted = match self.deadline {
@@ -204,13 +200,13 @@ impl QueuedLogin {
 
 impl Drop for QueuedLogin {
     fn drop(&mut self) {
-        let _ = self.passwords.lock().queue.remove(self.number);
+        let _ = self.passwords.logins.lock().queue.remove(self.number);
     }
 }
 
 impl Drop for HashPermit {
     fn drop(&mut self) {
-        self.0.lock().free += 1;
+        self.0.logins.lock().free += 1;
         self.0.grant_permits();
     }
 }
@@ -276,7 +272,7 @@ mod tests {
         assert_eq!(order.remove(0).await.expect("the first of all"), "eve");
         assert_eq!(ann.await.expect("the second"), "ann");
         drop(order);
-        assert_eq!(passwords.lock().free, 1, "a cancelled login leaks no permit");
+        assert_eq!(passwords.logins.lock().free, 1, "a cancelled login leaks no permit");
     }
 
     #[test]

@@ -3,9 +3,8 @@
 //! Many clients log in only once, so a token must expire only when it is idle. The expiry in a token is signed and
 //! holds on every node. Like an etcd member, each node also keeps a later expiry in memory, which every use restarts.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use foldhash::HashMap;
+use parking_lot::Mutex;
 
 use super::token::TokenId;
 
@@ -19,7 +18,7 @@ pub(crate) struct TokenRenewals(Mutex<HashMap<TokenId, u64>>);
 impl TokenRenewals {
     /// Returns whether a token had not expired at `time`.
     pub(super) fn is_live(&self, token: &TokenId, time: u64) -> bool {
-        token.expires > time || self.lock().get(token).is_some_and(|expires| *expires > time)
+        token.expires > time || self.0.lock().get(token).is_some_and(|expires| *expires > time)
     }
 
     /// Postpones the expiry of a token to `expires`, unless it has expired at `now`.
@@ -28,7 +27,7 @@ impl TokenRenewals {
             return;
         }
 
-        let mut renewed = self.lock();
+        let mut renewed = self.0.lock();
         match renewed.get_mut(token) {
             Some(current) if *current > now => *current = expires.max(*current),
             None if token.expires > now => {
@@ -39,11 +38,6 @@ impl TokenRenewals {
             }
             Some(_) | None => {}
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<TokenId, u64>> {
-        // No code under this lock can leave the data inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -101,7 +95,7 @@ mod tests {
 
         for number in 1..3 * MAX_TOKENS {
             renewals.renew(&token(number, 250), 151, 251);
-            assert!(renewals.lock().len() <= MAX_TOKENS);
+            assert!(renewals.0.lock().len() <= MAX_TOKENS);
         }
 
         assert!(renewals.is_live(&service, 189));

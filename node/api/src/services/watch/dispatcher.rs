@@ -1,11 +1,12 @@
 //! The thread that sends events to watches.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use base::reserved_thread::ReservedThread;
 use engine::metrics::WatchMetrics;
+use parking_lot::{Condvar, Mutex};
 use settings::TimingSettings;
 use storage::machine::watch::{CloseReason, HistoryScan, Mailbox, OpenWatches, WatchHub, WatchSpec};
 use storage::tables::{Tables, TablesError};
@@ -104,18 +105,14 @@ struct PendingWork {
 }
 
 impl Inbox {
-    fn pending(&self) -> MutexGuard<'_, PendingWork> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn notify_updates(&self) {
-        if !std::mem::replace(&mut self.pending().has_updates, true) {
+        if !std::mem::replace(&mut self.pending.lock().has_updates, true) {
             self.changed.notify_one();
         }
     }
 
     fn push(&self, command: WatchCommand) {
-        let mut pending = self.pending();
+        let mut pending = self.pending.lock();
         if pending.stop {
             // The thread has stopped, so the command is dropped, which wakes a client that is waiting for it. The lock
             // must be released before the command is dropped.
@@ -186,7 +183,7 @@ impl WatchHandle {
 
     /// Queues a client's command, or rejects it if the queue is full.
     pub(super) fn try_send(&self, command: WatchCommand) -> Result<(), Status> {
-        if self.inbox.pending().commands.len() >= MAX_QUEUED_COMMANDS {
+        if self.inbox.pending.lock().commands.len() >= MAX_QUEUED_COMMANDS {
             return Err(Status::resource_exhausted("etcdserver: too many requests"));
         }
         self.send(command);
@@ -209,7 +206,7 @@ impl WatchDispatcher {
     /// their watches](WatchHub::attach).
     #[must_use]
     pub fn detach(mut self) -> OpenWatches {
-        self.inbox.pending().detach = true;
+        self.inbox.pending.lock().detach = true;
         self.join()
     }
 
@@ -224,7 +221,7 @@ impl WatchDispatcher {
 impl Drop for WatchDispatcher {
     fn drop(&mut self) {
         if self.thread.is_some() {
-            self.inbox.pending().stop = true;
+            self.inbox.pending.lock().stop = true;
             self.join();
         }
     }
@@ -254,12 +251,12 @@ impl<T: Tables> DispatcherThread<T> {
         {
             ended = self.run_once(commands).map(|more| busy = more);
         }
-        if ended.is_ok() && std::mem::take(&mut self.inbox.pending().detach) {
+        if ended.is_ok() && std::mem::take(&mut self.inbox.pending.lock().detach) {
             return Ok(self.hub.detach());
         }
         // Reject further commands, so that no client waits forever.
-        self.inbox.pending().stop = true;
-        let late = std::mem::take(&mut self.inbox.pending().commands);
+        self.inbox.pending.lock().stop = true;
+        let late = std::mem::take(&mut self.inbox.pending.lock().commands);
         drop(late);
         self.hub.close_streams(CloseReason::Stopping);
         self.metrics.set(self.hub.counts());
@@ -271,8 +268,8 @@ impl<T: Tables> DispatcherThread<T> {
         let idle = |waiting: &mut PendingWork| {
             !busy && !waiting.has_updates && !waiting.detach && !waiting.stop && waiting.commands.is_empty()
         };
-        let waiting = self.inbox.changed.wait_while(self.inbox.pending(), idle);
-        let mut waiting = waiting.unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.inbox.pending.lock();
+        self.inbox.changed.wait_while(&mut waiting, idle);
         waiting.has_updates = false;
         (!waiting.detach && !waiting.stop).then(|| std::mem::take(&mut waiting.commands))
     }
@@ -281,7 +278,7 @@ impl<T: Tables> DispatcherThread<T> {
     fn run_once(&mut self, commands: Vec<WatchCommand>) -> Result<bool, TablesError> {
         self.hub.process_changes()?;
         commands.into_iter().for_each(|command| self.handle_command(command));
-        let finished_scans = std::mem::take(&mut *self.finished_scans.lock().unwrap_or_else(PoisonError::into_inner));
+        let finished_scans = std::mem::take(&mut *self.finished_scans.lock());
         for pass in finished_scans {
             self.hub.return_scan(pass?);
         }
@@ -328,10 +325,7 @@ impl<T: Tables> DispatcherThread<T> {
         let (finished_scans, inbox) = (self.finished_scans.clone(), self.inbox.clone());
         self.runtime.spawn_blocking(move || {
             let spawn_scan_step = pass.step(SCAN_STEP_VERSIONS).map(|()| pass);
-            finished_scans
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .push(spawn_scan_step);
+            finished_scans.lock().push(spawn_scan_step);
             inbox.notify_updates();
         });
     }

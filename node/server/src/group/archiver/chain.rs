@@ -6,10 +6,9 @@
 //! only one can create the next link, and every object, however long its upload takes, belongs to that history. The other
 //! cluster takes a new history ID (H7).
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use archive::{Content, History};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use paxos::{Slot, Value};
 use serde::{Deserialize, Serialize};
 use status::Role;
@@ -93,12 +92,12 @@ struct ChainState {
 
 impl Chain {
     fn head(&self) -> Option<Link> {
-        self.lock().head
+        self.state.lock().head
     }
 
     /// Returns the head if it certainly belongs to this log.
     pub(super) fn proven_head(&self) -> Option<Link> {
-        let state = self.lock();
+        let state = self.state.lock();
         state.head.filter(|_| !state.is_unproven)
     }
 
@@ -109,14 +108,14 @@ impl Chain {
 
     /// Returns the slot up to which the objects may belong to another history.
     pub(super) fn unproven_until(&self) -> Option<Slot> {
-        let state = self.lock();
+        let state = self.state.lock();
         let head = state.head.filter(|_| state.is_unproven)?;
         Some(Slot(if head.is_placeholder() { u64::MAX } else { head.slot }))
     }
 
     /// Makes a link of this log the head.
     pub(super) fn adopt(&self, link: Link) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         (state.head, state.is_unproven) = (Some(link), false);
     }
 
@@ -158,7 +157,7 @@ impl Chain {
                 self.claim(destination, history, link).await?;
             }
         }
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         (state.head, state.is_unproven) = (newest, !is_proven);
         Ok(())
     }
@@ -253,13 +252,13 @@ impl Chain {
     /// cannot tell whether the setting has merely changed, and must not take the archive from an idle original.
     async fn claim(&self, destination: &Destination, history: &History, link: Link) -> Result<(), ArchiverError> {
         let delay = destination.check_interval() * CHECKS_PER_CLAIM;
-        let claimed = self.lock().claim.filter(|(claimed, _)| *claimed == link);
+        let claimed = self.state.lock().claim.filter(|(claimed, _)| *claimed == link);
         match claimed {
             Some((_, at)) if at.elapsed() >= delay => return Ok(()),
             Some(_) => {}
             None => {
                 history.bucket().create(&claim_key(history, link), Bytes::new()).await?;
-                self.lock().claim = Some((link, Instant::now()));
+                self.state.lock().claim = Some((link, Instant::now()));
             }
         }
         Err(ArchiverError::TakingOver(delay))
@@ -274,11 +273,6 @@ impl Chain {
             self.extend(source, history, source.replica.applied()).await?;
         }
         Ok(())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ChainState> {
-        // No code under this lock can leave the data inconsistent.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,10 +1,10 @@
 //! Compares the clock that dates the archive with those of the store and of the other members (H5).
 
 use std::ops::RangeInclusive;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use archive::{History, Timestamp};
+use parking_lot::Mutex;
 use paxos::Slot;
 use tracing::warn;
 
@@ -95,7 +95,7 @@ impl ClockCheck {
 
     /// Reads this node's clock, and notices whether it was corrected.
     pub(super) fn observe(&self, source: &LogSource) -> ClockSample {
-        let (own, mut state) = (ClockSample::read_own(source), self.lock());
+        let (own, mut state) = (ClockSample::read_own(source), self.state.lock());
         if state.own.replace(own).is_some_and(|last| last.skew(own) > MAX_SKEW) {
             (state.corrected_at, state.store) = (Some(source.replica.applied()), None);
         }
@@ -104,12 +104,12 @@ impl ClockCheck {
 
     /// Returns the last slot that may have been dated before a correction of the clock.
     pub(super) fn corrected_at(&self) -> Option<Slot> {
-        self.lock().corrected_at
+        self.state.lock().corrected_at
     }
 
     /// Returns the result of the last comparison.
     pub(super) fn error(&self) -> Option<ClockError> {
-        self.lock().error
+        self.state.lock().error
     }
 
     /// Must precede the upload of an object that dates `slots`. Records in the archive if those times are unreliable.
@@ -122,11 +122,11 @@ impl ClockCheck {
         let store = self.read_store(source, history, *slots.end()).await?;
         let members = source.default.member_clocks(self.check_interval).await;
         let error = find_error(self.observe(source), store, history.bucket().url().is_local(), &members);
-        let previous = std::mem::replace(&mut self.lock().error, error);
+        let previous = std::mem::replace(&mut self.state.lock().error, error);
         if let (None, Some(error)) = (previous, error) {
             warn!(%error, "clock skew, new changes can be restored only by revision");
         }
-        let is_unreliable = error.is_some() || self.lock().corrected_at >= Some(*slots.start());
+        let is_unreliable = error.is_some() || self.state.lock().corrected_at >= Some(*slots.start());
         if is_unreliable && !mutated(ArchiverMutant::ClockSkewIgnored) {
             source.count_error("clock");
             history.record_clock_skew(slots).await?;
@@ -152,7 +152,7 @@ impl ClockCheck {
             };
             own.latest < sample.latest + lifetime
         };
-        if let Some(sample) = self.lock().store.filter(is_current) {
+        if let Some(sample) = self.state.lock().store.filter(is_current) {
             return Ok(Some(sample).filter(has_time));
         }
         let sample = ClockSample {
@@ -160,12 +160,7 @@ impl ClockCheck {
             time: history.read_store_clock(slot, own.time).await?,
             latest: source.replica.clocks().monotonic,
         };
-        self.lock().store = Some(sample);
+        self.state.lock().store = Some(sample);
         Ok(Some(sample).filter(has_time))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ClockState> {
-        // No code under this lock can leave the data inconsistent.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,10 +1,11 @@
 //! The buckets of a node, and the limits that logs share when they use them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use archive::{Bucket, BucketOptions, BucketUrl, UrlError};
+use parking_lot::Mutex;
 use settings::BackupSettings;
 use storage::machine::PlacementBackup;
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
@@ -62,8 +63,7 @@ impl Destinations {
             PlacementBackup::None => return None,
             PlacementBackup::Url(url) => url,
         };
-        // No code under this lock can leave the data inconsistent.
-        let mut own = self.own.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut own = self.own.lock();
         own.retain(|_, destination| destination.strong_count() > 0);
         let destination = own.get(url).and_then(Weak::upgrade).unwrap_or_else(|| {
             let (settings, limits) = (self.settings.for_own_url(url), self.own_limits.clone());

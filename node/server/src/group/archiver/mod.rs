@@ -62,12 +62,13 @@ mod upload;
 mod url_change;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, LazyLock, OnceLock, Weak};
 use std::time::Duration;
 
 use base::failure::{FatalError, during};
 use control::recovery::Participant;
 use engine::metrics::BackupMetrics;
+use parking_lot::Mutex;
 use prometheus::Registry;
 use quorum::NodeId;
 use settings::Settings;
@@ -140,16 +141,11 @@ impl ArchiverRuntime {
 
     /// Answers a call from the archiver of another replica.
     pub(crate) async fn serve_relay(&self, caller: NodeId, request: RelayRequest) -> RelayResponse {
-        let source = self.logs().get(&request.log).and_then(Weak::upgrade);
+        let source = self.logs.lock().get(&request.log).and_then(Weak::upgrade);
         match source {
             Some(source) => source.serve_relay(caller, request).await,
             None => RelayResponse::Unavailable,
         }
-    }
-
-    fn logs(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<LogSource>>> {
-        // No code under this lock can leave the data inconsistent.
-        self.logs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Lists the bucket of a log with this choice, and returns the reason if that fails.
@@ -200,7 +196,7 @@ impl ArchiverRuntime {
             stopping,
         );
         let task = self.runtime.as_ref()?.spawn(archiver.in_current_span());
-        let (source, mut logs) = (Arc::new(source), self.logs());
+        let (source, mut logs) = (Arc::new(source), self.logs.lock());
         logs.retain(|_, log| log.strong_count() > 0);
         logs.insert(settings.cluster_id().0, Arc::downgrade(&source));
         Some(ArchiverHandle {

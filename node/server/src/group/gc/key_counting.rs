@@ -3,13 +3,14 @@
 //! The counting runs at low priority, which a thread cannot give up again, and a low-priority thread must not hold the
 //! lock of a shared pool. So a pool task only checks for work, and starts a thread that exits when the work is done.
 
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::task_pool::{TaskHandle, TaskPool};
 use base::worker::{Worker, lower_thread_priority};
 use engine::guard::StateErrorHandler;
+use parking_lot::Mutex;
 use storage::machine::KeyCounter;
 use storage::tables::{RocksTables, TablesError};
 use tracing::debug;
@@ -34,7 +35,7 @@ pub(in crate::group) fn start(
             return Some(rest);
         }
         thread = None;
-        let has_work = (key_counter.lock().unwrap_or_else(PoisonError::into_inner).as_ref())?.has_work();
+        let has_work = (key_counter.lock().as_ref())?.has_work();
         if has_work {
             let (key_counter, guard) = (key_counter.clone(), guard.clone());
             let started = Worker::start("key-counter", move |stopped| count(&key_counter, &guard, stopped));
@@ -53,7 +54,7 @@ pub(in crate::group) fn start(
 /// Counts keys until none are uncounted, or until `stopped` is closed.
 fn count(shared: &SharedKeyCounter, guard: &StateErrorHandler, stopped: &Receiver<()>) {
     lower_thread_priority();
-    let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut shared = shared.lock();
     let mut rest = Duration::ZERO;
     while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(rest)
         && let Some(key_counter) = &mut *shared

@@ -5,12 +5,13 @@
 //! so the responses are cached for a second.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::survey::admin::get;
 use client::survey::discovery::guess_admin_endpoints;
 use engine::metrics::LastCommit;
+use parking_lot::Mutex;
 use quorum::{Member, NodeId};
 use status::{NodeStatus, RequestSummary};
 
@@ -75,13 +76,13 @@ impl PeerStatusCache {
     /// so they are asked in the background. Returns `None` until that has finished.
     pub(super) fn get_disconnected(&self, own: &Arc<NodeStatus>, endpoint: String) -> Option<PeerStatuses> {
         let answers = self.disconnected_answers.clone();
-        let known = answers.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let known = answers.lock().clone();
         let is_due = known.as_ref().is_none_or(|(at, _)| at.elapsed() >= CACHE_TTL);
         if is_due && let Ok(places) = self.disconnected_places.clone().try_lock_owned() {
             let own = own.clone();
             tokio::task::spawn_blocking(move || {
                 let pages = fetch_all(&own, &endpoint, &places, false).into();
-                *answers.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), pages));
+                *answers.lock() = Some((Instant::now(), pages));
             });
         }
         let recent = known.filter(|(at, _)| at.elapsed() < DISCONNECTED_MAX_AGE);
@@ -122,11 +123,7 @@ fn fetch_all(own: &NodeStatus, endpoint: &str, places: &AdminAddresses, connecte
     std::thread::scope(|scope| {
         let asked = members.iter().filter(reached).map(|member| {
             let find = move || {
-                let place = places
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .get(&member.node)
-                    .cloned();
+                let place = places.lock().get(&member.node).cloned();
                 let candidates = match &place {
                     Some(AdminAddress::NotFound(since)) if since.elapsed() < SEARCH_INTERVAL => return None,
                     // This address has responded before, so the node may only be slow.
@@ -138,7 +135,6 @@ fn fetch_all(own: &NodeStatus, endpoint: &str, places: &AdminAddresses, connecte
                     .find_map(|candidate| read(candidate, own.cluster_id, member.node));
                 places
                     .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
                     .insert(member.node, AdminAddress::after(place, page.as_ref()));
                 page
             };

@@ -46,13 +46,13 @@ impl LogSource {
         }
         // A replica that leaves knows the times of the entries, unlike one that has just caught up.
         peers.sort_by_key(|(node, state)| (!state.is_outside, state.trimmed, *node));
-        self.relay.lock().peers.clone_from(&peers);
+        self.relay.0.lock().peers.clone_from(&peers);
         peers.into_iter().map(|(_, state)| state).collect()
     }
 
     /// Reads some entries after `after`, but none after `to`, from the first discovered replica that has them.
     pub(in super::super) async fn fetch_page(&self, after: Slot, to: Slot) -> Option<RelayedPage> {
-        let peers = self.relay.lock().peers.clone();
+        let peers = self.relay.0.lock().peers.clone();
         for (node, state) in peers {
             if state.trimmed <= after.0
                 && let Some(page) = self.fetch_page_from(node, after, to).await
@@ -106,7 +106,7 @@ impl LogSource {
                 return response;
             }
         }
-        self.relay.lock().peers.retain(|(peer, _)| *peer != node);
+        self.relay.0.lock().peers.retain(|(peer, _)| *peer != node);
         RelayResponse::Unavailable
     }
 }

@@ -6,8 +6,7 @@
 mod client;
 mod server;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::Mutex;
 use paxos::Slot;
 use quorum::NodeId;
 use storage::machine::PlacementBackup;
@@ -43,7 +42,7 @@ struct RelayState {
 impl Relay {
     /// Sets the archiver's state, or `None` if the log is not archived.
     pub(super) fn publish(&self, published: Option<PublishedState>) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         if published.as_ref().is_none_or(|own| own.demand == Demand::None) {
             state.peers.clear();
         }
@@ -51,11 +50,6 @@ impl Relay {
     }
 
     pub(super) fn last_sent_slot(&self) -> Slot {
-        Slot(self.lock().sent)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, RelayState> {
-        // No code under this lock can leave the data inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        Slot(self.0.lock().sent)
     }
 }

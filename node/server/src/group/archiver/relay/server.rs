@@ -33,7 +33,7 @@ impl LogSource {
     }
 
     fn describe(&self) -> PeerState {
-        let (status, published) = (self.replica.status(), self.relay.lock().published.clone());
+        let (status, published) = (self.replica.status(), self.relay.0.lock().published.clone());
         let is_leader = status.role == Role::Leader;
         let (previous_end, demand) = match published {
             None if self.progress.status().is_none() => (None, Demand::None),
@@ -60,7 +60,7 @@ impl LogSource {
 
     /// Encodes the page again for each chunk, so that no memory is held between calls. Blocks.
     fn read_chunk(&self, id: &HistoryId, page: PageRequest) -> Option<PageChunk> {
-        let own = self.relay.lock().published.clone()?;
+        let own = self.relay.0.lock().published.clone()?;
         let after = Slot(page.after);
         let to = Some(self.newest_slot()?.min(Slot(page.to))).filter(|to| after < *to)?;
         let mut builder = SegmentBuilder::new(id, after.next());
@@ -79,7 +79,7 @@ impl LogSource {
             is_last: rest.len() <= CHUNK_BYTES,
             time: (own.clock_corrected_at <= Some(after)).then(|| self.now().0),
         };
-        let mut state = self.relay.lock();
+        let mut state = self.relay.0.lock();
         state.sent = state.sent.max(name.last.0);
         Some(chunk)
     }

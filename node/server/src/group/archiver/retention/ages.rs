@@ -7,11 +7,12 @@
 //! measured, and their successors count on from those.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use archive::{Content, History, Timestamp};
 use engine::steady_clock::ClockReading;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -70,14 +71,15 @@ impl ObjectAges {
     }
 
     pub(in crate::group::archiver) fn record_write(&self, key: String) {
-        self.lock().insert(key, KnownAge::new(Duration::ZERO, true));
+        self.seen.lock().insert(key, KnownAge::new(Duration::ZERO, true));
     }
 
     /// Records that `keys` are all the objects of `history` whose age matters.
     pub(super) async fn record_listing(&self, history: &History, keys: &[String]) {
         let prefix = history.id().to_string();
         // A young object may have been written after the listing.
-        self.lock()
+        self.seen
+            .lock()
             .retain(|key, age| !key.starts_with(&prefix) || age.current() < self.keep || keys.contains(key));
         for key in keys {
             self.raise(key, Duration::ZERO);
@@ -93,7 +95,7 @@ impl ObjectAges {
 
     /// Records that `key` is at least `age` old, and returns its known age.
     fn raise(&self, key: &str, age: Duration) -> Duration {
-        let (mut seen, given) = (self.lock(), KnownAge::new(age, false));
+        let (mut seen, given) = (self.seen.lock(), KnownAge::new(age, false));
         let known = seen.entry(key.to_owned()).or_insert(given);
         if !known.is_exact && known.current() < age {
             *known = given;
@@ -134,7 +136,7 @@ impl ObjectAges {
         if mutated(ArchiverMutant::WallClockTrusted) {
             return Ok(timestamp(self.replica.clocks().wall).since(time) >= self.keep);
         }
-        let seen = self.lock().get(key).copied();
+        let seen = self.seen.lock().get(key).copied();
         let has_own_clock = !history.bucket().url().is_local() || mutated(ArchiverMutant::DirectoryClockTrusted);
         match seen {
             Some(age) if age.current() >= self.keep => return Ok(true),
@@ -150,10 +152,5 @@ impl ObjectAges {
             self.raise(key, self.keep);
         }
         Ok(is_expired)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, KnownAge>> {
-        // No code under this lock can leave the data inconsistent.
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
