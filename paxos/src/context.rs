@@ -40,6 +40,8 @@ pub(crate) struct Context {
     pub(crate) write_within: Option<Duration>,
     /// L13: whether this node closes the window of earlier leaders when it is elected.
     pub(crate) closes_old_window: bool,
+    /// X8: whether this node, as the leader, waits for departing members to drain.
+    pub(crate) awaits_drains: bool,
     last_write: WriteId,
     persisted: WriteId,
     outputs: VecDeque<Output>,
@@ -61,6 +63,7 @@ impl Context {
             in_maintenance: Vec::new(),
             write_within: None,
             closes_old_window: true,
+            awaits_drains: true,
             last_write: WriteId(0),
             persisted: WriteId(0),
             outputs: VecDeque::new(),
@@ -168,6 +171,7 @@ impl Context {
             now: _,
             rng: _,
             closes_old_window: _,
+            awaits_drains: _,
             log,
             configurations,
             paths,

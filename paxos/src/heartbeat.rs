@@ -169,6 +169,7 @@ impl LeaderContext<'_> {
         if let Some(follower) = self.leading.followers.get_mut(from) {
             follower.record_ack(self.cx, ack);
         }
+        self.leading.departures.record_ack(self.cx, from, ack.chosen);
         self.record_clock_sample(from, &ack.echo);
         self.confirm_rounds();
     }
@@ -215,7 +216,7 @@ impl Replica {
             && self.leader_clock.is_within_tolerance(&self.cx)
             && self.leases.grant(&self.cx, ballot, round, pulse.lease);
         let echo = self.ack_timing(pulse.sent, granted);
-        let (chosen, flushed, extent) = (self.cx.log.chosen(), self.cx.trimmable(), self.watermarks.own());
+        let (chosen, flushed, extent) = (self.reported_chosen(), self.cx.trimmable(), self.watermarks.own());
         self.cx.send(
             from,
             Message::HeartbeatAck(message::HeartbeatAck {

@@ -9,6 +9,7 @@ use quorum::{NodeSet, Phase, QuorumSystem};
 use crate::ballot::{Ballot, Slot};
 use crate::configurations::index_of;
 use crate::context::Context;
+use crate::departure::Departures;
 use crate::effect::{JournalEntry, Record};
 use crate::election::Role;
 use crate::endorsement::Endorsements;
@@ -60,6 +61,8 @@ pub(crate) struct LeaderState {
     changes: BTreeSet<Slot>,
     /// Tracks the members that a change removes, until the old configuration is retired.
     pub(crate) removals: PendingRemovals,
+    /// X8: which of those members have finished their commands.
+    pub(crate) departures: Departures,
     /// The proposals for the slots from `first` on, without gaps.
     in_flight: VecDeque<InFlightProposal>,
     first: Slot,
@@ -91,6 +94,7 @@ impl LeaderState {
             phase_one,
             changes: BTreeSet::new(),
             removals: PendingRemovals::default(),
+            departures: Departures::default(),
             in_flight: VecDeque::new(),
             first: chosen.next(),
             in_flight_bytes: 0,

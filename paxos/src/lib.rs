@@ -54,6 +54,7 @@
 //! | `forwards` | forwarding of commands to the leader (X2, N4) |
 //! | `old_window` | the proposals of earlier leaders that phase 1 has missed (L13) |
 //! | `cancellation` | writes whose client has gone (X6, X7) |
+//! | `departure` | the last commands of a member that is being removed (X8) |
 //!
 //! Each component keeps its fields private to its file, and gets the `Context` as an argument. A method belongs to the
 //! narrowest type that has all it needs: a component, `LeaderState` (the components that only a leader has),
@@ -90,6 +91,7 @@ mod clock_rate;
 mod codec;
 mod configurations;
 mod context;
+mod departure;
 mod deprecated;
 pub mod effect;
 mod election;

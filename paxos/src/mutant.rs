@@ -492,4 +492,8 @@ mutants! {
     CancelledResent = "cancelled-resent", "X6";
     /// A leader proposes a forwarded command that its node has withdrawn.
     WithdrawalIgnored = "withdrawal-ignored", "X7";
+    /// A leader retires a configuration while a member that it removes has commands in flight.
+    RetiredUndrained = "retired-undrained", "X8";
+    /// A member that is being removed reports the new configuration as in force while it has commands in flight.
+    DrainReportedEarly = "drain-reported-early", "X8";
 }

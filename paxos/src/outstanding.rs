@@ -94,6 +94,10 @@ impl OutstandingRequests {
         self.sent.len()
     }
 
+    pub(crate) fn has_waiting_client(&self, now: Time) -> bool {
+        self.sent.values().any(|sent| !sent.is_abandoned(now))
+    }
+
     /// Tracks this node's own commands until their outcome is known.
     pub(crate) fn track_commands(
         &mut self,

@@ -62,6 +62,11 @@ impl ProposalTracker {
         self.queue.len()
     }
 
+    /// X8: returns whether a client of this node waits for a queued or outstanding request.
+    pub(crate) fn has_waiting_client(&self, cx: &Context) -> bool {
+        self.queue.has_command_from(cx.me().node) || self.outstanding.has_waiting_client(cx.now)
+    }
+
     pub(crate) fn queue_is_full(&self, cx: &Context, more: usize) -> bool {
         let queue = &self.queue;
         let commands = queue.len() + self.outstanding.len();
@@ -220,7 +225,8 @@ impl Replica {
         let refusal = if !self.cx.has_space() {
             // E5: the client gets its response when this node applies the command, which requires a journal record.
             Some(RejectionReason::NoSpace)
-        } else if self.reconfiguration.is_removed() {
+        } else if self.reconfiguration.is_removed() || self.reconfiguration.is_leaving(&self.cx) {
+            // X8: a departing node may already have reported that it has drained.
             Some(RejectionReason::NoLeader)
         } else if command.encoded_len() > self.cx.options.max_batch_bytes {
             Some(RejectionReason::TooLarge)

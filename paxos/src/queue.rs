@@ -3,6 +3,8 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+use quorum::NodeId;
+
 use crate::mutant::{Mutant, mutated};
 use crate::time::Time;
 use crate::value::{Command, CommandId};
@@ -88,6 +90,10 @@ impl CommandQueue {
     /// X2: returns whether the queue contains a command that an earlier leader may have proposed.
     pub(crate) fn has_retries(&self) -> bool {
         self.retries > 0
+    }
+
+    pub(crate) fn has_command_from(&self, origin: NodeId) -> bool {
+        self.commands.iter().any(|queued| queued.id().origin == origin)
     }
 
     pub(crate) fn push(&mut self, queued: QueuedCommand) {

@@ -199,6 +199,7 @@ impl Replica {
             Input::EarlierLease(duration) => self.on_earlier_lease(duration),
             Input::ClockDifference(parts) => self.on_clock_difference(parts),
             Input::LeaveOldWindowOpen => self.cx.closes_old_window = false,
+            Input::RetireWithoutDrain => self.cx.awaits_drains = false,
             Input::Tick => self.on_tick(),
         }
     }

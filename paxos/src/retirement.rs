@@ -14,6 +14,7 @@ use quorum::{Configuration, Epoch, Phase, QuorumSystem};
 use crate::ballot::Slot;
 use crate::configurations::may_lead;
 use crate::context::Context;
+use crate::departure::Departures;
 use crate::effect::RejectionReason;
 use crate::event::Event;
 use crate::follower::FollowerProgress;
@@ -119,6 +120,8 @@ impl LeaderContext<'_> {
     fn notify_removed(&mut self, left: Vec<MemberId>) {
         let (me, epoch) = (self.cx.me(), self.cx.configurations.newest().epoch());
         self.leading.followers.forget(&left);
+        self.leading.departures = Departures::default();
+
         let others: Vec<MemberId> = left.into_iter().filter(|member| *member != me).collect();
         self.leading
             .removals
@@ -202,7 +205,9 @@ impl Replica {
         if !due || leader_cx.transfer_if_excluded() {
             return;
         }
-        if leader_cx.cx.configurations.has_unretired() && leader_cx.is_old_log_durable() {
+
+        let may_retire = leader_cx.cx.configurations.has_unretired() && leader_cx.is_old_log_durable();
+        if may_retire && (mutated(Mutant::RetiredWhenChosen) || !leader_cx.awaits_drain()) {
             self.retire_as_leader();
         }
         self.resign_if_excluded();

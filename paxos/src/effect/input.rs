@@ -199,6 +199,9 @@ pub enum Input {
     /// For a new replica in a test of mixed versions or of a short log: turns rule L13 off, so that a new leader fills
     /// no window with no-ops.
     LeaveOldWindowOpen,
+    /// For a new replica in a test: turns the leader's part of rule X8 off, so that it retires a configuration without
+    /// waiting for departing members.
+    RetireWithoutDrain,
     /// The time given by [`Replica::deadline`](crate::Replica::deadline) was reached.
     Tick,
 }
@@ -219,6 +222,7 @@ impl Input {
                 | Input::EarlierLease(_)
                 | Input::ClockDifference(_)
                 | Input::LeaveOldWindowOpen
+                | Input::RetireWithoutDrain
         )
     }
 }

@@ -204,6 +204,9 @@ impl Cluster {
         if !self.setup.closes_old_window {
             replica.handle_input(node.now, Input::LeaveOldWindowOpen);
         }
+        if !self.setup.awaits_drains {
+            replica.handle_input(node.now, Input::RetireWithoutDrain);
+        }
         self.checker.on_state(node.id.node, &node.machine);
         if self.setup.untimed {
             self.feed(name, Input::Receive(watermark_confirmation(name)));

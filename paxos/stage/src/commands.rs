@@ -21,6 +21,7 @@ cluster SIZE SYSTEM [OPTION..]  new nodes on empty disks; SYSTEM as in `majority
     alpha N, log N              the window, and the most slots that a journal keeps
     page N, cache N             the most bytes of votes in a promise, and of applied entries in memory
     without-L13                 after these: a new leader does not close the window of earlier ones with no-ops
+    with-X8                     after that: a leader delays a retirement until the departing members have drained
     untimed                     at the end, for scenarios: only commands about time wake a node, clients wait for ever, journals
                                 are trimmed at once, and a node that starts needs no peer to confirm its disk (A10)
 lease SPAN DRIFT                all nodes restart with leases of that length, and clocks that are wrong by so many parts in a

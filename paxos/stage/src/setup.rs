@@ -21,6 +21,9 @@ pub struct ClusterSetup {
     pub(crate) untimed: bool,
     /// Whether new leaders follow L13, as in the product. A test opts out if the no-ops would hide what it shows.
     pub(crate) closes_old_window: bool,
+    /// Whether leaders wait for departing members (X8), as in the product. A test opts in, because the wait only delays
+    /// a retirement, and the earliest one is the hardest case for the other rules.
+    pub(crate) awaits_drains: bool,
     max_log_slots: u64,
     page_bytes: usize,
     cache_bytes: usize,
@@ -64,6 +67,7 @@ impl FromStr for ClusterSetup {
     fn from_str(text: &str) -> Result<ClusterSetup, ParseError> {
         let mut words: Vec<&str> = text.split_whitespace().collect();
         let untimed = words.pop_if(|last| *last == "untimed").is_some();
+        let awaits_drains = words.pop_if(|last| *last == "with-X8").is_some();
         let closes_old_window = words.pop_if(|last| *last == "without-L13").is_none();
         let mut option = |name: &str, usual: u32| match words.windows(2).position(|pair| pair[0] == name) {
             Some(at) => number(words.drain(at..at + 2).as_slice()[1]),
@@ -80,6 +84,7 @@ impl FromStr for ClusterSetup {
             seed: 1,
             untimed,
             closes_old_window,
+            awaits_drains,
             max_log_slots: log.into(),
             page_bytes: page as usize,
             cache_bytes: cache as usize,

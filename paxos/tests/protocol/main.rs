@@ -5,6 +5,7 @@ mod scenario;
 mod changes;
 mod chaos;
 mod codec;
+mod departures;
 mod deprecated;
 mod endorsements;
 mod late_writes;

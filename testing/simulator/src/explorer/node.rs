@@ -120,6 +120,8 @@ impl Node {
         };
         // The no-ops of L13 alone would exceed the few slots that can be explored.
         node.replica.handle_input(NOW, Input::LeaveOldWindowOpen);
+        // Time stands still here, so the wait of X8 would never time out.
+        node.replica.handle_input(NOW, Input::RetireWithoutDrain);
         for peer in NodeIndex::all(node.environment.nodes).filter(|peer| *peer != host) {
             let path = PeerPath {
                 round_trip: Duration::ZERO,

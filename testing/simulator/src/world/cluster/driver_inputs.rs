@@ -14,6 +14,7 @@ impl Cluster {
     pub(super) fn prepare_replica(&mut self, host: NodeIndex, replica: &mut Replica, now: Time) {
         if self.plan.is_older_build(host) {
             replica.handle_input(now, Input::LeaveOldWindowOpen);
+            replica.handle_input(now, Input::RetireWithoutDrain);
         }
         if self.draws_driver_input(100) {
             replica.handle_input(now, Input::EarlierLease(self.plan.tuning.election_timeout * 2));
