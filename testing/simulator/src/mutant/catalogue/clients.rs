@@ -2,7 +2,7 @@
 
 use super::ExpectedResult::{Elsewhere, Killed};
 use super::{CatalogueEntry, Chapter};
-use crate::verification::checker::Property::{Applied, ExactlyOnce, LateWrites};
+use crate::verification::checker::Property::{Applied, ExactlyOnce, LateWrites, Liveness};
 
 pub(super) const CLIENTS: Chapter = Chapter {
     title: "Replies to clients",
