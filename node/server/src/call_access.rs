@@ -43,7 +43,7 @@ pub(crate) async fn authorize(logs: &ClusterLogs, caller: NodeId, kind: CallKind
 /// Collects the members. There may be thousands of keyspaces, so they are skipped if `caller` is in the cluster.
 fn known_members(logs: &ClusterLogs, caller: NodeId) -> KnownMembers {
     let status = logs.default.status();
-    let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
+    let members = status.newest_members();
     let mut known = KnownMembers {
         cluster: members.iter().map(|member| (member.node, member.incarnation)).collect(),
         ..KnownMembers::default()

@@ -15,15 +15,14 @@ use quorum::{Configuration, Member, NodeId};
 use status::{GoalStatus, KeyspaceStatus, NodeStatus};
 use storage::machine::{GoalRecord, Keyspace};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 use transport::PeerAddress;
 
 use crate::announcements::Announcements;
-use crate::calls::{CallClient, CallRequest, CallResponse, KeyspaceVoters};
+use crate::calls::reports::{TlsReports, ZoneReports};
+use crate::calls::{self, CallClient, CallError, KeyspaceVoters, ask_replicas};
 use crate::directory::KeyspaceDirectory;
 use crate::links::to_reports;
-use crate::tls_reports::TlsReports;
-use crate::zone_reports::ZoneReports;
 
 /// The timeout for each step that needs a leader.
 pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -171,33 +170,15 @@ impl ClusterLogs {
     /// Completes the views of keyspaces that this node does not serve. Each round asks one more replica of every
     /// keyspace whose voters are still unknown, while the calls of earlier rounds continue.
     async fn poll_through_peers(&self, logs: &mut BTreeMap<String, LogView>) {
-        let (status, mut calls) = (self.default.status(), JoinSet::new());
-        for rank in 0.. {
-            let mut by_node = BTreeMap::new();
-            for (name, log) in logs.iter().filter(|(_, log)| log.voting.is_none()) {
-                if let Some(peer) = self.connected_replicas(log, &status).into_iter().nth(rank) {
-                    let (_, names) = by_node.entry(peer.node).or_insert((peer, Vec::new()));
-                    names.push(name.clone());
-                }
-            }
-            for (peer, names) in by_node.values() {
-                for names in names.chunks(KEYSPACES_PER_CALL) {
-                    calls.spawn(call_peer(self.caller.clone(), peer.clone(), names.to_vec()));
-                }
-            }
-            if calls.is_empty() {
-                return;
-            }
-            let next_round = Instant::now() + HEDGE_DELAY;
-            while let Ok(Some(result)) = timeout_at(next_round, calls.join_next()).await {
-                if let Ok(Some(report)) = result {
-                    report.merge_into(logs);
-                }
-                if logs.values().all(|log| log.voting.is_some()) {
-                    return;
-                }
-            }
-        }
+        let status = self.default.status();
+        let replicas = BTreeMap::from_iter(
+            logs.iter()
+                .map(|(name, log)| (name.clone(), self.connected_replicas(log, &status))),
+        );
+
+        let ask = |peer, names| call_peer(self.caller.clone(), peer, names);
+        let on_response = |report: PeerReport| report.merge_into(logs);
+        ask_replicas(replicas, KEYSPACES_PER_CALL, HEDGE_DELAY, ask, on_response).await;
     }
 
     /// Returns the other members of a keyspace that are connected to this node, voters first. `status` is that of
@@ -212,28 +193,32 @@ impl ClusterLogs {
     }
 }
 
-async fn call_peer(caller: CallClient, peer: PeerAddress, names: Vec<String>) -> Option<PeerReport> {
-    let (voters, statuses) = (CallRequest::Voters(names.clone()), CallRequest::Keyspaces(names));
-    match tokio::try_join!(caller.call(&peer, &voters), caller.call(&peer, &statuses)).ok()? {
-        (CallResponse::Voters(voters), CallResponse::Keyspaces(statuses)) => Some(PeerReport { voters, statuses }),
-        // A build without placements does not know the second request.
-        (CallResponse::Voters(voters), _) => Some(PeerReport {
-            voters,
-            statuses: Vec::new(),
-        }),
-        _ => None,
-    }
+async fn call_peer(caller: CallClient, peer: PeerAddress, names: Vec<String>) -> Result<PeerReport, CallError> {
+    let voters = caller.call(&peer, calls::Voters(names.clone()));
+    let statuses = async {
+        match caller.call(&peer, calls::Keyspaces(names)).await {
+            // A build without placements does not know this call.
+            Err(error) if error.is_response() => Ok(Vec::new()),
+            result => result,
+        }
+    };
+
+    let (voters, statuses) = tokio::try_join!(voters, statuses)?;
+    Ok(PeerReport { voters, statuses })
 }
 
 impl PeerReport {
-    /// Updates the views that lack their voters. A replica that reaches no leader may be behind one that does.
-    fn merge_into(self, logs: &mut BTreeMap<String, LogView>) {
+    /// Updates the views that lack their voters, and returns the names of those that now have them. A replica that
+    /// reaches no leader may be behind one that does.
+    fn merge_into(self, logs: &mut BTreeMap<String, LogView>) -> Vec<String> {
         for status in self.statuses {
             if let Some(log) = logs.get_mut(&status.name).filter(|log| log.voting.is_none()) {
                 log.goal = status.goal.as_ref().map(|goal| goal_record(goal, &status.home));
                 log.home = status.home;
             }
         }
+
+        let mut completed = Vec::new();
         for (name, voters) in self.voters {
             let configurations = voters.configurations.into_iter().map(Configuration::new);
             if let Some(log) = logs.get_mut(&name).filter(|log| log.voting.is_none())
@@ -241,8 +226,10 @@ impl PeerReport {
             {
                 (log.configurations, log.voting) = (configurations, Some(voters.voting));
                 log.is_sealed = voters.is_sealed;
+                completed.push(name);
             }
         }
+        completed
     }
 }
 

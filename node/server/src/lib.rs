@@ -40,9 +40,7 @@ mod self_join;
 mod serving_check;
 mod stop;
 mod superseded;
-mod tls_reports;
 mod waiting;
-mod zone_reports;
 
 use std::sync::Arc;
 use std::time::Duration;

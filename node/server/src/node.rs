@@ -23,6 +23,7 @@ use transport::wire::VersionRange;
 
 use crate::admin::assessor::ClusterAssessor;
 use crate::calls::CallClient;
+use crate::calls::reports::{TlsReports, ZoneReports};
 use crate::certificates::admin_client;
 use crate::certificates::loaded::CertificateSources;
 use crate::certificates::monitor::ExpiryMonitor;
@@ -41,7 +42,6 @@ use crate::serving_check::{JoinGate, ServingCheck};
 use crate::stop::StopSignal;
 use crate::{
     SHUTDOWN_TIMEOUT, StartOptions, admin, announcements, audit, options, peer_port, revoked_nodes, superseded,
-    tls_reports, zone_reports,
 };
 
 /// How long clients have to receive the "node is stopping" error before they are disconnected.
@@ -172,8 +172,8 @@ impl Node {
             directory: KeyspaceDirectory::default(),
             caller: CallClient::new(&self.settings, self.parts.transport.clone()),
             announcements: announcements::Announcements::default(),
-            zone_reports: zone_reports::ZoneReports::default(),
-            tls_reports: tls_reports::TlsReports::default(),
+            zone_reports: ZoneReports::default(),
+            tls_reports: TlsReports::default(),
         }
     }
 

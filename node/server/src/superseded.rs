@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use tracing::error;
 use transport::Transport;
 
-use crate::calls::{CallClient, CallRequest, CallResponse};
+use crate::calls::{self, CallClient};
 
 /// How long a node must be without a leader before it checks whether it is superseded, and the interval of further
 /// checks. A node that learns of its removal checks at once.
@@ -44,13 +44,15 @@ pub(crate) async fn disconnect_when_superseded(
         if status.leader.is_some() && !is_dismissed(&status) {
             continue;
         }
-        let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
-        let mut answers = caller.call_all(&caller.peers(members), &CallRequest::IsSuperseded(me.incarnation.0));
-        while let Some(answer) = answers.join_next().await {
-            if let Ok((peer, Ok(CallResponse::IsSuperseded(true)))) = answer {
+        let mut responses = caller.gather(
+            &caller.peers(status.newest_members()),
+            calls::IsSuperseded(me.incarnation.0),
+        );
+        while let Some((node, is_superseded)) = responses.next().await {
+            if is_superseded {
                 error!(
                     incarnation = %me.incarnation,
-                    reported_by = %peer.node,
+                    reported_by = %node,
                     "process superseded: this node runs elsewhere under a later identity, so this process is no member any more: it disconnects from its peers \
                      and clients. Stop it, and do not use its data directory again"
                 );

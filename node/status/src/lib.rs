@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 
 use control::comparison::ComparisonStatus;
 use control::controller::Blocker;
-use quorum::{Configuration, Proposal};
+use quorum::{Configuration, Member, Proposal};
 use serde::{Deserialize, Serialize};
 
 pub use abstention::{members_where, short_of_votes};
@@ -454,6 +454,12 @@ impl NodeStatus {
     #[must_use]
     pub fn newest(&self) -> Option<&ConfigurationStatus> {
         self.configurations.last()
+    }
+
+    /// Returns the members of the newest configuration; none while the node is starting.
+    #[must_use]
+    pub fn newest_members(&self) -> &[Member] {
+        self.newest().map_or(&[], |newest| &newest.configuration.members)
     }
 
     /// Returns the configurations that are not retired, as validated `Configuration` values.

@@ -5,25 +5,20 @@ use std::pin::pin;
 use std::time::Duration;
 
 use base::random::random_u64;
-use control::change_lock::{Announcement, LockDecision, LockSurvey};
+use control::change_lock::{Announcement, LockDecision, LockHistory, LockSurvey};
 use control::view::{ClusterView, DEFAULT_KEYSPACE, LogView};
 use engine::requests::{ChangeLock, ConfirmedLock, RequestError};
 use quorum::NodeId;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
+use transport::PeerAddress;
 
-use crate::calls::{CallRequest, CallResponse};
+use crate::calls::{self, Call, CallClient, CallError};
 use crate::cluster_logs::{ClusterLogs, LEADER_TIMEOUT};
-
-/// The first wire version that answers [`CallRequest::Announcements`].
-const ANNOUNCEMENTS_SINCE: u16 = 12;
-/// The first wire version that answers [`CallRequest::Locks`].
-const LOCKS_SINCE: u16 = 13;
 
 /// A peer that has failed must not block repairs. One that is only slow still responds to pings, and gets more time.
 const PING_TIMEOUT: Duration = Duration::from_millis(1200);
-const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 /// The timeout for a peer that has just failed to respond. It leaves time for the change within etcdctl's timeout.
 const REPEATED_CALL_TIMEOUT: Duration = Duration::from_millis(800);
 
@@ -107,22 +102,20 @@ async fn confirm(logs: ClusterLogs, own: Announcement, before: Responses) -> boo
 /// Asks this node and its connected peers. Those that have just `failed` get less time.
 async fn collect(logs: &ClusterLogs, failed: &BTreeSet<NodeId>) -> Responses {
     let status = logs.default.status();
-    let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
     let (mut calls, mut awaited) = (JoinSet::new(), BTreeSet::new());
-    for peer in logs.caller.peers(members) {
-        let request = match status.member(peer.node.0).and_then(|member| member.wire_version) {
-            Some(LOCKS_SINCE..) => CallRequest::Locks,
-            Some(ANNOUNCEMENTS_SINCE) => CallRequest::Announcements,
-            _ => continue,
+    for peer in logs.caller.peers(status.newest_members()) {
+        let version = status.member(peer.node.0).and_then(|member| member.wire_version);
+        let Some(version @ calls::Announcements::SINCE..) = version else {
+            continue;
         };
         awaited.insert(peer.node);
         let caller = logs.caller.clone();
         let limit = if failed.contains(&peer.node) {
             REPEATED_CALL_TIMEOUT
         } else {
-            CALL_TIMEOUT
+            calls::Locks::TIMEOUT
         };
-        calls.spawn(async move { (peer.node, timeout(limit, caller.call(&peer, &request)).await) });
+        calls.spawn(async move { (peer.node, ask_peer(&caller, &peer, version, limit).await) });
     }
     let mut responses = Responses {
         announced: Vec::from_iter(logs.announcements.report().announced),
@@ -139,12 +132,11 @@ async fn collect(logs: &ClusterLogs, failed: &BTreeSet<NodeId>) -> Responses {
                 let Some(Ok((peer, response))) = result else { break };
                 awaited.remove(&peer);
                 match response {
-                    Ok(Ok(CallResponse::Announcements(announced))) => responses.announced.extend(announced),
-                    Ok(Ok(CallResponse::Locks(report))) => {
-                        responses.announced.extend(report.announced);
-                        responses.survey.insert(peer, report.history);
+                    Ok((announced, history)) => {
+                        responses.announced.extend(announced);
+                        responses.survey.extend(history.map(|history| (peer, history)));
                     }
-                    Ok(Err(error)) if error.is_starting() => {
+                    Err(error) if error.is_starting() => {
                         responses.unchecked.remove(&peer);
                         continue;
                     }
@@ -166,4 +158,19 @@ async fn collect(logs: &ClusterLogs, failed: &BTreeSet<NodeId>) -> Responses {
     let status = logs.default.status();
     responses.unchecked.retain(|peer| status.votes(peer.0));
     responses
+}
+
+/// Returns a peer's announcements, and its history if its wire `version` has one.
+async fn ask_peer(
+    caller: &CallClient,
+    peer: &PeerAddress,
+    version: u16,
+    limit: Duration,
+) -> Result<(BTreeSet<Announcement>, Option<LockHistory>), CallError> {
+    if version < calls::Locks::SINCE {
+        return Ok((caller.call_within(peer, calls::Announcements, limit).await?, None));
+    }
+
+    let report = caller.call_within(peer, calls::Locks, limit).await?;
+    Ok((report.announced, Some(report.history)))
 }

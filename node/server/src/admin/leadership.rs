@@ -11,7 +11,7 @@ use settings::keyspace::DEFAULT;
 use thiserror::Error;
 
 use super::token_check;
-use crate::calls::{CallRequest, CallResponse, ForwardedTransfer};
+use crate::calls::{self, CallError, CallResponse, ForwardedTransfer};
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::LookupError;
 
@@ -52,7 +52,7 @@ pub(crate) async fn move_leader(
         let to = transfer(logs, keyspace, to).await?.0;
         return Ok(LeaderMoved { from, to });
     };
-    let call = CallRequest::MoveLeader(ForwardedTransfer {
+    let call = calls::MoveLeader(ForwardedTransfer {
         keyspace: keyspace.to_owned(),
         to,
         caller: actor.name.clone(),
@@ -60,11 +60,9 @@ pub(crate) async fn move_leader(
         token: token_check::describe(&logs.state, actor),
         incarnation: logs.caller.incarnation,
     });
-    match logs.caller.call(&leader, &call).await {
-        Ok(CallResponse::LeaderMoved(NodeId(to))) => Ok(LeaderMoved { from, to }),
-        Ok(CallResponse::Never(reason)) => Err(MoveLeaderError::Refused(reason)),
-        Ok(CallResponse::Later(reason)) => Err(MoveLeaderError::Unconfirmed(reason)),
-        Ok(_) => Err(MoveLeaderError::Unconfirmed("its response is invalid".to_owned())),
+    match logs.caller.call(&leader, call).await {
+        Ok(NodeId(to)) => Ok(LeaderMoved { from, to }),
+        Err(CallError::Never(reason)) => Err(MoveLeaderError::Refused(reason)),
         Err(error) => Err(MoveLeaderError::Unconfirmed(error.to_string())),
     }
 }

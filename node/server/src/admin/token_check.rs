@@ -9,9 +9,9 @@ use engine::current_state::StateHandle;
 use engine::requests::RequestError;
 use paxos::RejectionReason;
 use storage::machine::{AdminRole, TokenRecord};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 
-use crate::calls::{CallRequest, CallResponse, ForwardedToken, TokenQuery};
+use crate::calls::{self, ForwardedToken, TokenQuery};
 use crate::directory::AdminState;
 
 /// Precedes a token's name in the name of its [`Actor`]. Nodes of different builds exchange such names.
@@ -20,8 +20,8 @@ pub(crate) const ACTOR_PREFIX: &str = "token:";
 /// How long a node tries to catch up before it asks its peers.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The timeout for the peers' reports, and for finding the first leader. A call takes about three round trips.
-const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for finding the first leader.
+const FIRST_LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason why a token is rejected although the node that has received it knows it.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -112,7 +112,7 @@ async fn catch_up(default: &AdminState) -> u64 {
     let requests = &default.requests;
     // After a timeout, there is no leader to ask.
     let _ = timeout(
-        PEER_TIMEOUT,
+        FIRST_LEADER_TIMEOUT,
         requests.wait_for_status(|status| !status.awaits_first_leader()),
     )
     .await;
@@ -137,14 +137,14 @@ async fn ask_peers(default: &AdminState, query: TokenQuery, chosen: u64, reports
     };
     let mut peers = caller.peers(&newest.configuration.members);
     peers.retain(|peer| status.member(peer.node.0).is_some_and(|member| member.connected));
-    let mut calls = caller.call_all(&peers, &CallRequest::Token(query));
-    let (deadline, expected) = (Instant::now() + PEER_TIMEOUT, reports.len() + peers.len());
-    while let Ok(Some(joined)) = timeout_at(deadline, calls.join_next()).await {
-        if let Ok((peer, Ok(CallResponse::Token(Some(report))))) = joined {
-            reports.push(report);
-            if report.applied >= chosen && status.leader.is_none_or(|leader| leader == peer.node.0) {
-                break;
-            }
+
+    let expected = reports.len() + peers.len();
+    let mut responses = caller.gather(&peers, calls::Token(query));
+    while let Some((node, report)) = responses.next().await {
+        let Some(report) = report else { continue };
+        reports.push(report);
+        if report.applied >= chosen && status.leader.is_none_or(|leader| leader == node.0) {
+            break;
         }
     }
     reports.len() == expected

@@ -18,11 +18,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use crate::calls::CallRequest;
+use crate::calls;
+use crate::calls::reports::ZONE_REPORT_INTERVAL;
 use crate::cluster_logs::{ClusterLogs, ViewError};
 use crate::directory::OtherKeyspaces;
 use crate::self_join::record_change;
-use crate::zone_reports::REPORT_INTERVAL;
 
 /// A change of the configuration is not safe while a member speaks an older wire version.
 const SAFE_CHANGES_SINCE: u16 = 12;
@@ -103,22 +103,21 @@ async fn report_zone(logs: &ClusterLogs, report: watch::Receiver<ZoneReport>) {
     loop {
         let report = report.borrow().clone();
         let status = logs.default.status();
-        let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
+        let members = status.newest_members();
         let is_outdated = members
             .iter()
             .any(|member| member.node == logs.me && member.zone != report.zone);
+        if !is_outdated {
+            sleep(MIN_RETRY_INTERVAL).await;
+            continue;
+        }
+
+        logs.zone_reports.insert(logs.me, report.clone());
         // Calls that have not finished are cancelled at the end of the round. Older releases reject them.
-        let _calls = is_outdated.then(|| {
-            logs.zone_reports.insert(logs.me, report.clone());
-            logs.caller
-                .call_all(&logs.caller.peers(members), &CallRequest::ReportZone(report))
-        });
-        sleep(if is_outdated {
-            REPORT_INTERVAL
-        } else {
-            MIN_RETRY_INTERVAL
-        })
-        .await;
+        let _calls = logs
+            .caller
+            .gather(&logs.caller.peers(members), calls::ReportZone(report));
+        sleep(ZONE_REPORT_INTERVAL).await;
     }
 }
 

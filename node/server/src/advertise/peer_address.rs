@@ -16,7 +16,7 @@ use transport::PeerAddress;
 
 use super::{MAX_RETRY_INTERVAL, MIN_RETRY_INTERVAL};
 use crate::address_warning::AddressWarning;
-use crate::calls::{AddressTest, CallRequest, CallResponse};
+use crate::calls::{self, AddressTest, CallResponse};
 use crate::cluster_logs::ClusterLogs;
 
 /// How long a DNS name may still point to the node's previous machine or pod.
@@ -90,12 +90,12 @@ impl AddressCheck {
         }
         // Behind NAT, only other machines may reach the recorded address.
         let caller = &self.logs.caller;
-        let responses = caller.call_all(&caller.peers(members), &CallRequest::TestAddress);
+        let responses = caller.call_all(&caller.peers(members), calls::TestAddress);
         let mut is_reached = false;
         for (_, response) in responses.join_all().await {
             match response {
-                Ok(CallResponse::AddressTested(test)) if test.is_reachable => is_reached = true,
-                Ok(CallResponse::AddressTested(test)) if is_edited && test.address != own.address => {
+                Ok(test) if test.is_reachable => is_reached = true,
+                Ok(test) if is_edited && test.address != own.address => {
                     return Finding::Differs(test.address);
                 }
                 _ => {}
@@ -150,10 +150,10 @@ impl AddressCheck {
     }
 }
 
-/// Serves [`CallRequest::TestAddress`].
+/// Serves [`calls::TestAddress`].
 pub(crate) async fn test_caller_address(logs: &ClusterLogs, caller: NodeId) -> CallResponse {
     let status = logs.default.status();
-    let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
+    let members = status.newest_members();
     let member = members.iter().find(|member| member.node == caller);
     match member.zip(logs.caller.peers(member).pop()) {
         Some((member, peer)) => CallResponse::AddressTested(AddressTest {

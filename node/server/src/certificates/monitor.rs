@@ -16,9 +16,9 @@ use tracing::{debug, warn};
 use super::history::RenewalHistory;
 use super::inventory;
 use super::loaded::CertificateSources;
-use crate::calls::CallRequest;
+use crate::calls;
+use crate::calls::reports::TLS_REPORT_INTERVAL;
 use crate::cluster_logs::ClusterLogs;
-use crate::tls_reports::REPORT_INTERVAL;
 
 /// How often the log repeats a warning.
 const LOG_INTERVAL: Duration = Duration::from_secs(3600);
@@ -61,7 +61,7 @@ impl ExpiryMonitor {
             self.export_levels(&certificates, now);
 
             let status = self.logs.default.status();
-            let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
+            let members = status.newest_members();
             let me = members.iter().find(|member| member.node == self.logs.me);
             let mut report = TlsReport::new(&certificates, me.map_or("", |me| me.client_url.as_str()), now);
             let replicas = self.logs.directory.all().into_values().flatten();
@@ -78,12 +78,12 @@ impl ExpiryMonitor {
             if me.is_some() && (has_findings || had_findings) {
                 let caller = &self.logs.caller;
                 let peers = caller.peers(members.iter().filter(|member| connected.contains(&member.node)));
-                let mut calls = caller.call_all(&peers, &CallRequest::ReportTls(report));
+                let mut responses = caller.gather(&peers, calls::ReportTls(report));
                 // An older release declines the call, and a failed call is repeated in the next round.
-                while let Ok(Some(_)) = timeout_at(started_at + REPORT_INTERVAL, calls.join_next()).await {}
+                while let Ok(Some(_)) = timeout_at(started_at + TLS_REPORT_INTERVAL, responses.next()).await {}
             }
             had_findings = has_findings;
-            sleep_until(started_at + base::polling::scale(REPORT_INTERVAL)).await;
+            sleep_until(started_at + base::polling::scale(TLS_REPORT_INTERVAL)).await;
         }
     }
 

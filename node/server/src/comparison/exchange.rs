@@ -2,21 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use control::comparison::StateReport;
 use engine::comparison::LogComparison;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 use transport::PeerAddress;
-use transport::wire::COMPARISON_SINCE;
 
 use super::{LocalReplica, list_replicas};
-use crate::calls::{CallClient, CallRequest, CallResponse};
+use crate::calls::{self, Call, CallClient};
 use crate::directory::AdminState;
 
-/// The timeout for a call, which takes about three round trips.
-const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 /// A report has about 1 KiB, and up to 8 KiB during a dispute, so this keeps a response below the limit of a call.
 const LOGS_PER_CALL: usize = 125;
 
@@ -35,9 +30,8 @@ pub(super) async fn fetch_reports(caller: &CallClient, replicas: &[LocalReplica]
     let mut batches = BTreeMap::new();
     for LocalReplica { status, comparison, .. } in replicas {
         let mut comparator = comparison.comparator();
-        for peer in caller.peers(status.newest().iter().flat_map(|newest| &newest.configuration.members)) {
-            let member = status.member(peer.node.0);
-            if !member.is_some_and(|member| member.connected && member.wire_version >= Some(COMPARISON_SINCE)) {
+        for peer in caller.peers(status.newest_members()) {
+            if !status.member(peer.node.0).is_some_and(calls::States::is_served_by) {
                 comparator.on_report(peer.node, None);
             } else if comparator.awaits_report(peer.node) || (is_full_round && comparator.needs_report(peer.node)) {
                 let (_, logs) = batches.entry(peer.node).or_insert((peer, Vec::new()));
@@ -53,12 +47,9 @@ pub(super) async fn fetch_reports(caller: &CallClient, replicas: &[LocalReplica]
 
 async fn fetch_from(caller: CallClient, peer: PeerAddress, logs: Vec<(u64, Arc<LogComparison>)>) {
     for logs in logs.chunks(LOGS_PER_CALL) {
-        let request = CallRequest::States(logs.iter().map(|(id, _)| *id).collect());
-        let mut reports = match timeout(CALL_TIMEOUT, caller.call(&peer, &request)).await {
-            Ok(Ok(CallResponse::States(reports))) => reports,
-            // A missing report counts as no agreement.
-            _ => BTreeMap::new(),
-        };
+        let call = calls::States(logs.iter().map(|(id, _)| *id).collect());
+        // A missing report counts as no agreement.
+        let mut reports = caller.call(&peer, call).await.unwrap_or_default();
         for (id, comparison) in logs {
             comparison.comparator().on_report(peer.node, reports.remove(id));
         }

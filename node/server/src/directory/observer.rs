@@ -13,21 +13,15 @@ use parking_lot::Mutex;
 use quorum::NodeId;
 use status::NodeStatus;
 use storage::machine::Keyspace;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 use transport::{Link, PeerAddress};
 
 use super::{AdminState, KeyspaceDirectory};
-use crate::calls::{CallClient, CallRequest, CallResponse};
+use crate::calls::reports::{TlsReports, ZoneReports};
+use crate::calls::{self, Call, CallClient, ask_replicas};
 use crate::links::to_reports;
-use crate::tls_reports::TlsReports;
-use crate::zone_reports::ZoneReports;
 
-/// The first wire version that answers [`CallRequest::Reports`].
-const REPORTS_SINCE: u16 = 12;
-
-/// The timeout for one call, which takes about three round trips, and for all attempts together.
-const CALL_TIMEOUT: Duration = Duration::from_millis(1200);
+/// The timeout for all rounds of calls together.
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The timeout for a ping, which takes one round trip.
@@ -190,51 +184,38 @@ impl Observer {
 
 /// Asks one replica of each keyspace after another, until one of them knows a leader.
 async fn fetch(caller: &CallClient, rows: &[&Keyspace], cluster: &NodeStatus) -> RemoteLogs {
-    let (mut logs, mut unasked) = (RemoteLogs::new(), BTreeMap::new());
+    let mut logs = RemoteLogs::new();
+    let mut sources = BTreeMap::new();
     for row in rows {
         logs.entry(row.id).or_default().unserved.insert(NodeId(cluster.node));
-        unasked.insert(row.id, replicas(caller, row, cluster));
+        sources.insert(row.id, replicas(caller, row, cluster));
     }
-    let deadline = Instant::now() + TOTAL_TIMEOUT;
+
+    let ask = |replica: PeerAddress, ids: Vec<u64>| {
+        let caller = caller.clone();
+        let call = calls::Reports(ids.iter().copied().collect());
+        async move { Ok((replica.node, ids, caller.call(&replica, call).await?)) }
+    };
+    let on_response = |(node, mut ids, mut reports): (NodeId, Vec<u64>, BTreeMap<u64, ReplicaReport>)| {
+        ids.retain(|id| {
+            let log = logs.entry(*id).or_default();
+            let Some(report) = reports.remove(id) else {
+                log.unserved.insert(node);
+                return false;
+            };
+            log.report.insert(report).leader.is_some()
+        });
+        ids
+    };
+
     let logs_per_call = MEMBERS_PER_CALL.div_ceil(cluster.members.len().max(1));
-    while Instant::now() < deadline && unasked.values().any(|replicas| !replicas.is_empty()) {
-        let mut batches = BTreeMap::new();
-        for (id, replicas) in &mut unasked {
-            if let Some(replica) = replicas.pop() {
-                batches.entry(replica.node).or_insert((replica, Vec::new())).1.push(*id);
-            }
-        }
-        let (mut calls, call_deadline) = (JoinSet::new(), deadline.min(Instant::now() + CALL_TIMEOUT));
-        for (replica, ids) in batches.values() {
-            for ids in ids.chunks(logs_per_call) {
-                let (caller, replica, ids) = (caller.clone(), replica.clone(), ids.to_vec());
-                calls.spawn(async move {
-                    let request = CallRequest::Reports(ids.iter().copied().collect());
-                    match timeout_at(call_deadline, caller.call(&replica, &request)).await {
-                        Ok(Ok(CallResponse::Reports(reports))) => Some((replica.node, ids, reports)),
-                        _ => None,
-                    }
-                });
-            }
-        }
-        for (node, ids, mut reports) in calls.join_all().await.into_iter().flatten() {
-            for id in ids {
-                let log = logs.entry(id).or_default();
-                let Some(report) = reports.remove(&id) else {
-                    log.unserved.insert(node);
-                    continue;
-                };
-                if report.leader.is_some() {
-                    unasked.remove(&id);
-                }
-                log.report = Some(report);
-            }
-        }
-    }
+    let rounds = ask_replicas(sources, logs_per_call, calls::Reports::TIMEOUT, ask, on_response);
+    // After the timeout, the verdict uses the reports that have arrived.
+    let _ = timeout(TOTAL_TIMEOUT, rounds).await;
     logs
 }
 
-/// Returns the connected members of a keyspace that can send a report. The nearest one is last.
+/// Returns the connected members of a keyspace that can send a report, nearest first.
 fn replicas(caller: &CallClient, row: &Keyspace, cluster: &NodeStatus) -> Vec<PeerAddress> {
     let (Some(newest), Some(current)) = (row.newest(), cluster.newest()) else {
         return Vec::new();
@@ -243,9 +224,9 @@ fn replicas(caller: &CallClient, row: &Keyspace, cluster: &NodeStatus) -> Vec<Pe
     let members = members.filter(|member| newest.member(member.node).is_some());
     let connected = members.filter_map(|member| {
         let status = cluster.member(member.node.0)?;
-        (status.wire_version? >= REPORTS_SINCE).then_some((status.round_trip_ms.unwrap_or(f64::MAX), member))
+        (status.wire_version? >= calls::Reports::SINCE).then_some((status.round_trip_ms.unwrap_or(f64::MAX), member))
     });
     let mut connected: Vec<_> = connected.collect();
     connected.sort_by(|(one, _), (other, _)| other.total_cmp(one));
-    caller.peers(connected.into_iter().map(|(_, member)| member))
+    caller.peers(connected.into_iter().rev().map(|(_, member)| member))
 }

@@ -7,7 +7,7 @@ use quorum::NodeId;
 use tokio::task::JoinHandle;
 use tracing::debug;
 
-use crate::calls::{CallRequest, CallResponse};
+use crate::calls;
 use crate::cluster_logs::ClusterLogs;
 
 /// Calls the peers in the background. Each has at most one outstanding call, so a peer that is down delays no other.
@@ -25,19 +25,16 @@ impl PurgePoller {
     /// Asks every member of the cluster that has no outstanding call about these keyspaces.
     pub(super) fn query(&mut self, numbers: BTreeSet<u64>) {
         let (status, cluster_id) = (self.logs.default.status(), self.logs.cluster_id.0);
-        let request = CallRequest::Purges(PurgeQuery { cluster_id, numbers });
-        let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
-        for peer in self.logs.caller.peers(members) {
+        let call = calls::Purges(PurgeQuery { cluster_id, numbers });
+        for peer in self.logs.caller.peers(status.newest_members()) {
             self.calls.entry(peer.node).or_insert_with(|| {
-                let (caller, request) = (self.logs.caller.clone(), request.clone());
+                let caller = self.logs.caller.clone();
+                let call = call.clone();
                 tokio::spawn(async move {
-                    match caller.call(&peer, &request).await {
-                        Ok(CallResponse::Purges(numbers)) => numbers,
-                        other => {
-                            debug!(peer = %peer.node, response = ?other, "failed to query purged keyspaces");
-                            BTreeSet::new()
-                        }
-                    }
+                    caller.call(&peer, call).await.unwrap_or_else(|error| {
+                        debug!(peer = %peer.node, %error, "failed to query purged keyspaces");
+                        BTreeSet::new()
+                    })
                 })
             });
         }

@@ -38,7 +38,7 @@ use storage::memory::MemoryBudget;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
-use crate::calls::{CallRequest, CallResponse};
+use crate::calls::{self, Call, CallError};
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::AdminState;
 use crate::recovery_messages::{RecoveryCall, RecoveryReply};
@@ -98,15 +98,13 @@ impl RecoveryService {
                 .ok_or_else(|| ExecutionError::NoSuchNode(node.to_string()))?;
             let (caller, name) = (&service.logs.caller, member.name.clone());
             let response = match caller.peers([member]).pop() {
-                Some(peer) => caller.call(&peer, &CallRequest::Recovery(call)).await,
-                None => Ok(service.serve(node, call).await),
+                Some(peer) => caller.call(&peer, calls::Recovery(call)).await,
+                None => calls::Recovery::parse_response(service.serve(node, call).await),
             };
             match response {
-                Ok(CallResponse::Recovery(reply)) => Ok(reply),
-                Ok(CallResponse::Later(reason) | CallResponse::Never(reason)) => {
-                    Err(ExecutionError::Peer { name, reason })
-                }
-                Ok(_) => Err(ExecutionError::UnexpectedResponse),
+                Ok(reply) => Ok(reply),
+                Err(CallError::Later(reason) | CallError::Never(reason)) => Err(ExecutionError::Peer { name, reason }),
+                Err(error) if error.is_response() => Err(ExecutionError::UnexpectedResponse),
                 Err(cause) => Err(ExecutionError::Unreachable {
                     name,
                     cause: cause.into(),

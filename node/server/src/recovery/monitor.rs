@@ -18,7 +18,7 @@ use tracing::{error, warn};
 use transport::{PeerAddress, Transport};
 
 use super::fenced;
-use crate::calls::{CallClient, CallRequest, CallResponse};
+use crate::calls::{self, CallClient};
 use crate::cluster_logs::ClusterLogs;
 use crate::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::recovery_state::RecoveryState;
@@ -215,8 +215,8 @@ impl GenerationMonitor {
 
 /// Returns a peer's last recovery. A peer that does not respond is called again at its next rejected connection.
 async fn fetch_record(caller: CallClient, peer: PeerAddress) -> (NodeId, Option<Box<RecoveryRecord>>) {
-    match caller.call(&peer, &CallRequest::Recovery(RecoveryCall::Record)).await {
-        Ok(CallResponse::Recovery(RecoveryReply::Record(record))) => (peer.node, record),
+    match caller.call(&peer, calls::Recovery(RecoveryCall::Record)).await {
+        Ok(RecoveryReply::Record(record)) => (peer.node, record),
         _ => (peer.node, None),
     }
 }

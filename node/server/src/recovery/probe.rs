@@ -85,8 +85,8 @@ fn is_refusal(error: &ExecutionError) -> bool {
         ExecutionError::Peer { .. } | ExecutionError::UnexpectedResponse => true,
         ExecutionError::Unreachable { cause, .. } => match &**cause {
             CallError::Connection(cause) => cause.is_refusal(),
-            CallError::Invalid(_) => true,
             CallError::Timeout => false,
+            _ => true,
         },
         _ => false,
     }

@@ -20,7 +20,7 @@ use tracing::{info, warn};
 use transport::IncomingCall;
 
 use super::seeds::Seeds;
-use crate::calls::{CallClient, CallRequest, CallResponse};
+use crate::calls::{self, CallClient, CallRequest, CallResponse};
 use crate::waiting::WaitingPage;
 
 /// Pause between two rounds of calls.
@@ -67,27 +67,22 @@ async fn poll_until_known(
         let mut reasons = Vec::new();
         // Wait for all responses even after a quorum has responded, because one member that remembers this node is
         // enough to prove that it has run.
-        let mut answers = caller.call_all(&seeds.all(), &CallRequest::HasRun);
+        let mut answers = caller.call_all(&seeds.all(), calls::HasRun);
         while let Some(answer) = answers.join_next().await {
             let Ok((peer, answer)) = answer else { continue };
             seeds.record(&peer, &answer);
             match answer {
-                Ok(CallResponse::HasRun(true)) => return true,
+                Ok(true) => return true,
                 _ if !seeds.is_configured(&peer) => {}
-                Ok(CallResponse::HasRun(false)) => _ = never.insert(peer.node),
-                Ok(CallResponse::Later(reason)) => reasons.push(format!("node {}: {reason}", peer.node)),
-                Ok(other) => reasons.push(format!("node {}: unexpected response {other:?}", peer.node)),
+                Ok(false) => _ = never.insert(peer.node),
                 Err(error) => reasons.push(format!("node {}: {error}", peer.node)),
             }
         }
         let witnesses = Voters::new(slice::from_ref(genesis), |node| never.contains(&node));
         if witnesses.missing_quorum().is_none() {
             // A present member may have connected during this round.
-            let late = caller.call_all(&seeds.inbound(), &CallRequest::HasRun).join_all().await;
-            if late
-                .iter()
-                .any(|(_, answer)| matches!(answer, Ok(CallResponse::HasRun(true))))
-            {
+            let late = caller.call_all(&seeds.inbound(), calls::HasRun).join_all().await;
+            if late.iter().any(|(_, answer)| matches!(answer, Ok(true))) {
                 return true;
             }
             info!(

@@ -101,7 +101,7 @@ impl JoinHandler {
     fn updated_history(&self) -> MutexGuard<'_, MemberHistory> {
         let mut history = self.history.lock();
         let status = self.logs.default.status();
-        let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
+        let members = status.newest_members();
         let has_started = |node: NodeId| status.member(node.0).is_some_and(|member| member.started == Some(true));
         history.update(self.clock.now(), members, status.is_current(), has_started);
         history

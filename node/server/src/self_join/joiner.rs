@@ -17,7 +17,7 @@ use transport::Transport;
 
 use super::seeds::Seeds;
 use super::{bootstrap, promotion, used_document};
-use crate::calls::{CallClient, CallRequest, CallResponse, JoinGrant};
+use crate::calls::{self, CallClient, CallError, JoinGrant};
 use crate::group::disk::directory_status;
 use crate::group::options::identity;
 use crate::waiting::{WaitingPage, with_transport};
@@ -178,7 +178,7 @@ async fn request_admission(
     waiting: &WaitingPage,
 ) -> Result<JoinGrant, AdmissionError> {
     let (begun, node) = (Instant::now(), me.node);
-    let question = CallRequest::Admit(me);
+    let request = calls::Admit(me);
     let mut reasons = Reasons::new();
     while begun.elapsed() < ADMISSION_TIMEOUT {
         let peers = seeds.for_admission();
@@ -187,22 +187,19 @@ async fn request_admission(
         }
         // `HasRun` serves as a ping that finds the responsive peers, nearest first. The admission request goes to one
         // peer at a time, because two peers must never handle it concurrently.
-        let mut found = caller.call_all(&peers, &CallRequest::HasRun);
+        let mut found = caller.call_all(&peers, calls::HasRun);
         while let Some(Ok((peer, first))) = found.join_next().await {
             let answer = match first {
-                Ok(_) => caller.call(&peer, &question).await,
-                silent => silent,
+                Err(error) if !error.is_response() => Err(error),
+                _ => caller.call(&peer, request.clone()).await,
             };
             seeds.record(&peer, &answer);
             let reason = match answer {
-                Ok(CallResponse::Admitted(admission)) => return Ok(*admission),
-                Ok(CallResponse::Never(reason)) if seeds.is_configured(&peer) => {
+                Ok(admission) => return Ok(*admission),
+                Err(CallError::Never(reason)) if seeds.is_configured(&peer) => {
                     return Err(AdmissionError::Refused(reason));
                 }
                 // Any other peer may have a revoked certificate, so its refusal is not final.
-                Ok(CallResponse::Never(reason) | CallResponse::Later(reason)) => reason,
-                Ok(CallResponse::Removed) => "it has been removed from the cluster".to_owned(),
-                Ok(_) => "unexpected response".to_owned(),
                 Err(error) => error.to_string(),
             };
             if reasons.insert((peer.node, peer.address), reason.clone()).as_ref() != Some(&reason) {

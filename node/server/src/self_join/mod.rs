@@ -5,7 +5,7 @@
 //! responds with the content of a join document.
 //!
 //! ```text
-//! joining node ── CallRequest::Admit ─▶ join handler ── membership change ─▶ the log of default
+//! joining node ───── calls::Admit ────▶ join handler ── membership change ─▶ the log of default
 //!     ▲                                      │
 //!     └────── CallResponse::Admitted ◀───────┘ only if its own change has taken effect (R2)
 //! ```

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use settings::Settings;
 use transport::{PeerAddress, Transport};
 
-use crate::calls::{CallError, CallResponse};
+use crate::calls::CallError;
 
 /// How long all configured seeds must be silent before other peers are asked for admission. It outlasts a failed DNS
 /// lookup or the restart of a seed.
@@ -58,8 +58,9 @@ impl Seeds {
     }
 
     /// Records the last response of `peer` in a round.
-    pub(super) fn record(&mut self, peer: &PeerAddress, response: &Result<CallResponse, CallError>) {
-        if self.is_configured(peer) && !matches!(response, Err(_) | Ok(CallResponse::Removed)) {
+    pub(super) fn record<R>(&mut self, peer: &PeerAddress, response: &Result<R, CallError>) {
+        let is_silent = matches!(response, Err(error) if !error.is_response() || matches!(error, CallError::Removed));
+        if self.is_configured(peer) && !is_silent {
             self.silent_since = Instant::now();
         }
     }

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use tracing::warn;
 use transport::{PeerAddress, Transport};
 
-use crate::calls::{CallClient, CallError, CallRequest, CallResponse};
+use crate::calls::{self, CallClient, CallError};
 use crate::options;
 use crate::waiting::WaitingPage;
 
@@ -73,15 +73,20 @@ pub(super) async fn check(
 }
 
 async fn ask(caller: &CallClient, peer: &PeerAddress, incarnation: u64) -> Result<StartReport, CallError> {
-    if let CallResponse::HasStarted(report) = caller.call(peer, &CallRequest::HasStarted(incarnation)).await? {
-        return Ok(report);
+    match caller.call(peer, calls::HasStarted(incarnation)).await {
+        Err(error) if error.is_response() => {}
+        result => return result,
     }
-    let request = CallRequest::IsSuperseded(incarnation.saturating_sub(1));
-    Ok(match caller.call(peer, &request).await? {
-        CallResponse::IsSuperseded(true) => StartReport::Started,
-        CallResponse::IsSuperseded(false) => StartReport::NoRecord,
-        _ => StartReport::Uninformed,
-    })
+
+    match caller
+        .call(peer, calls::IsSuperseded(incarnation.saturating_sub(1)))
+        .await
+    {
+        Ok(true) => Ok(StartReport::Started),
+        Ok(false) => Ok(StartReport::NoRecord),
+        Err(error) if error.is_response() => Ok(StartReport::Uninformed),
+        Err(error) => Err(error),
+    }
 }
 
 fn reject(settings: &Settings, document: &Path, me: NodeId, witness: NodeId) -> FatalError {

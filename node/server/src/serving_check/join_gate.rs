@@ -10,10 +10,9 @@ use quorum::Member;
 use storage::machine::{Keyspace, Keyspaces};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
-use transport::wire::SERVING_REPORTS_SINCE;
 
-use super::{REPORT_TIMEOUT, ServingCheck, by_node};
-use crate::calls::{CallRequest, CallResponse, ServingQuery};
+use super::{ServingCheck, by_node};
+use crate::calls::{self, Call, ServingQuery};
 use crate::directory::UnservedReason;
 
 /// How long the remaining nodes may take to respond once each keyspace has the report of a replica.
@@ -107,21 +106,18 @@ async fn poll(check: Arc<ServingCheck>, rows: Vec<Keyspace>) -> Decisions {
         .filter_map(Keyspace::newest)
         .chain(status.active_configurations());
     let members = by_node(configurations.flat_map(|configuration| configuration.members().to_vec()));
-    let request = CallRequest::Serving(ServingQuery {
+    let call = calls::Serving(ServingQuery {
         keyspaces: rows.iter().map(|row| (row.number, row.name.clone())).collect(),
         checks_backup: false,
     });
-    let mut calls = check
-        .logs
-        .caller
-        .call_all(&check.logs.caller.peers(members.values()), &request);
+
+    let caller = &check.logs.caller;
+    let mut responses = caller.gather(&caller.peers(members.values()), call);
     let mut reports: BTreeMap<u64, Vec<ServingReport>> = rows.iter().map(|row| (row.number, Vec::new())).collect();
-    let mut deadline = Instant::now() + REPORT_TIMEOUT;
-    while let Ok(Some(joined)) = timeout_at(deadline, calls.join_next()).await {
-        if let Ok((_, Ok(CallResponse::Serving(mut theirs)))) = joined {
-            for (number, known) in &mut reports {
-                known.extend(theirs.remove(number));
-            }
+    let mut deadline = Instant::now() + calls::Serving::TIMEOUT;
+    while let Ok(Some((_, mut theirs))) = timeout_at(deadline, responses.next()).await {
+        for (number, known) in &mut reports {
+            known.extend(theirs.remove(number));
         }
         if reports
             .values()
@@ -130,12 +126,13 @@ async fn poll(check: Arc<ServingCheck>, rows: Vec<Keyspace>) -> Decisions {
             deadline = deadline.min(Instant::now() + GRACE_PERIOD);
         }
     }
+
     let is_outdated = |member: &Member| {
         let peer = status
             .member(member.node.0)
             .filter(|peer| peer.connected && peer.node != status.node);
         peer.and_then(|peer| peer.spoke)
-            .is_some_and(|version| version < SERVING_REPORTS_SINCE)
+            .is_some_and(|version| version < calls::Serving::SINCE)
     };
     let decide = |row: &Keyspace| {
         let mut known = reports.remove(&row.number).unwrap_or_default();

@@ -15,16 +15,12 @@ use settings::keyspace::KeyspaceRecord;
 use status::NodeStatus;
 use storage::machine::{Keyspace, Keyspaces, PlacementBackup};
 use tokio::task::block_in_place;
-use tokio::time::{Instant, timeout, timeout_at};
-use transport::wire::SERVING_REPORTS_SINCE;
+use tokio::time::timeout;
 
-use crate::calls::{CallRequest, CallResponse, ServingQuery};
+use crate::calls::{self, Call, ServingQuery};
 use crate::cluster_logs::ClusterLogs;
 use crate::group::{ArchiverRuntime, NodeParts};
 pub(crate) use join_gate::JoinGate;
-
-/// How long a node waits for the reports of other nodes.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a node may take to list a bucket for its report.
 const BUCKET_TIMEOUT: Duration = Duration::from_secs(3);
@@ -87,13 +83,11 @@ impl ServingCheck {
     ) -> BTreeMap<NodeId, BTreeMap<u64, ServingReport>> {
         let (status, caller) = (self.logs.default.status(), &self.logs.caller);
         members.retain(|node, _| status.member(node.0).is_some_and(|member| member.connected));
-        let mut calls = caller.call_all(&caller.peers(members.values()), &CallRequest::Serving(query.clone()));
-        let deadline = Instant::now() + REPORT_TIMEOUT;
+
+        let mut responses = caller.gather(&caller.peers(members.values()), calls::Serving(query.clone()));
         let mut reports = BTreeMap::from([(self.settings.node, self.report(query).await)]);
-        while let Ok(Some(joined)) = timeout_at(deadline, calls.join_next()).await {
-            if let Ok((peer, Ok(CallResponse::Serving(theirs)))) = joined {
-                reports.insert(peer.node, theirs);
-            }
+        while let Some((node, theirs)) = responses.next().await {
+            reports.insert(node, theirs);
         }
         reports
     }
@@ -170,7 +164,7 @@ impl ServingCheck {
         let is_silent = |member: &&Member| {
             let version = status.member(member.node.0).and_then(|known| known.wire_version);
             let is_new = present.member(member.node).is_none();
-            is_new && version >= Some(SERVING_REPORTS_SINCE) && !reports.contains_key(&member.node)
+            is_new && version >= Some(calls::Serving::SINCE) && !reports.contains_key(&member.node)
         };
         if let Some(member) = planned.members().iter().find(is_silent) {
             return Err(MoveCheckError::NoReport(member.name.clone()));

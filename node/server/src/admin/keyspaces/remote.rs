@@ -11,16 +11,12 @@ use serde_json::Value;
 use status::{Abstention, KeyspaceStatus};
 use storage::machine::Keyspace;
 use tokio::sync::Mutex;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use transport::PeerAddress;
 
 use super::{KeyspaceAdmin, KeyspaceError};
 use crate::admin::token_check;
-use crate::calls::{CallRequest, CallResponse, ForwardedChange};
-
-/// The first wire version that answers [`CallRequest::ForwardChange`].
-const FORWARD_CHANGE_SINCE: u16 = 12;
+use crate::calls::{self, Call, CallError, CallResponse, ForwardedChange, ask_replicas};
 
 /// The first wire version whose deletions may require an ID.
 const REQUIRED_ID_SINCE: u16 = 13;
@@ -111,34 +107,36 @@ impl KeyspaceAdmin {
                 _ => serde_json::to_value(&request),
             };
             let encoded = encoded.map_err(KeyspaceError::permanent)?;
-            let call = if version.is_some_and(|version| version < FORWARD_CHANGE_SINCE) {
-                CallRequest::ChangeKeyspace(encoded)
+            let result = if version.is_some_and(|version| version < calls::ForwardChange::SINCE) {
+                caller.call(replica, calls::ChangeKeyspace(encoded)).await
             } else {
-                CallRequest::ForwardChange(ForwardedChange {
+                let change = ForwardedChange {
                     request: encoded,
                     caller: actor.name.clone(),
                     address: actor.address,
                     token: token_check::describe(&self.pages.state, actor),
                     incarnation: caller.incarnation,
-                })
+                };
+                caller.call(replica, calls::ForwardChange(change)).await
             };
-            match caller.call(replica, &call).await {
-                Ok(CallResponse::KeyspaceChanged(response)) => return Ok(response),
-                Ok(CallResponse::Never(mut reason)) => {
+
+            match result {
+                Ok(response) => return Ok(response),
+                Err(CallError::Never(mut reason)) => {
                     if may_have_effect && !is_dry_run {
                         reason += ". An earlier attempt of this request may have taken effect";
                     }
                     last_error = Some(KeyspaceError::permanent(reason));
                     break;
                 }
-                Ok(CallResponse::Later(reason)) => {
+                Err(CallError::Later(reason)) => {
                     may_have_effect |= version.is_none_or(|version| version < UNKNOWN_OUTCOME_SINCE);
                     last_error = Some(KeyspaceError::temporary(reason));
                 }
-                Ok(CallResponse::UnknownOutcome(reason)) => {
+                Err(CallError::UnknownOutcome(reason)) => {
                     (may_have_effect, last_error) = (true, Some(KeyspaceError::temporary(reason)));
                 }
-                Ok(_) | Err(_) => may_have_effect = true,
+                Err(_) => may_have_effect = true,
             }
         }
         let result = match last_error {
@@ -196,13 +194,7 @@ impl KeyspaceAdmin {
         {
             return last.statuses.clone();
         }
-        let mut statuses = BTreeMap::new();
-        for attempt in 0..MAX_ATTEMPTS {
-            let missing = rows.iter().copied().filter(|row| !statuses.contains_key(&row.number));
-            for fetched in self.call_replicas(missing, attempt).join_all().await {
-                statuses.extend(fetched.into_iter().map(|status| (status.number, status)));
-            }
-        }
+        let statuses = self.fetch_statuses(rows).await;
         *last = Some(FetchedStatuses {
             at: Instant::now(),
             asked,
@@ -211,30 +203,30 @@ impl KeyspaceAdmin {
         statuses
     }
 
-    /// Asks the replica at position `rank` of each keyspace for its status.
-    fn call_replicas<'k>(&self, rows: impl Iterator<Item = &'k Keyspace>, rank: usize) -> JoinSet<Vec<KeyspaceStatus>> {
-        let mut by_node = BTreeMap::new();
-        for row in rows {
-            if let Some(replica) = self.status_sources(row).into_iter().nth(rank) {
-                let (_, names) = by_node.entry(replica.node).or_insert((replica, Vec::new()));
-                names.push(row.name.clone());
-            }
-        }
-        let mut calls = JoinSet::new();
+    async fn fetch_statuses(&self, rows: &[&Keyspace]) -> BTreeMap<u64, KeyspaceStatus> {
+        let mut statuses = BTreeMap::new();
         let Some(caller) = &self.catalogue.caller else {
-            return calls;
+            return statuses;
         };
-        for (replica, names) in by_node.values() {
-            for names in names.chunks(STATUSES_PER_CALL) {
-                let (caller, replica, call) = (caller.clone(), replica.clone(), CallRequest::Keyspaces(names.to_vec()));
-                calls.spawn(async move {
-                    match timeout(STATUS_TIMEOUT, caller.call(&replica, &call)).await {
-                        Ok(Ok(CallResponse::Keyspaces(statuses))) => statuses,
-                        _ => Vec::new(),
-                    }
-                });
-            }
+
+        let mut replicas = BTreeMap::new();
+        for row in rows {
+            let mut sources = self.status_sources(row);
+            sources.truncate(MAX_ATTEMPTS);
+            replicas.insert((row.number, row.name.clone()), sources);
         }
-        calls
+
+        let ask = |replica, keyspaces: Vec<(u64, String)>| {
+            let caller = caller.clone();
+            let call = calls::Keyspaces(keyspaces.into_iter().map(|(_, name)| name).collect());
+            async move { caller.call_within(&replica, call, STATUS_TIMEOUT).await }
+        };
+        let on_response = |fetched: Vec<KeyspaceStatus>| {
+            let finished = Vec::from_iter(fetched.iter().map(|status| (status.number, status.name.clone())));
+            statuses.extend(fetched.into_iter().map(|status| (status.number, status)));
+            finished
+        };
+        ask_replicas(replicas, STATUSES_PER_CALL, STATUS_TIMEOUT, ask, on_response).await;
+        statuses
     }
 }

@@ -11,32 +11,23 @@ use engine::current_state::StateHandle;
 use engine::requests::RequestHandle;
 use engine::steady_clock::ClockReading;
 use paxos::{Slot, Value};
-use quorum::{Member, NodeId};
+use quorum::NodeId;
 use status::{NodeStatus, Role};
 use storage::journal::{Journal, LoadError};
 use storage::machine::Keyspaces;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, timeout, timeout_at};
-use transport::PeerAddress;
 
 use super::base_snapshot::{self, ReaderMessage};
 use super::clock_check::ClockSample;
 use super::error::ArchiverError;
 use super::source::LogSource;
-use crate::calls::{CallClient, CallRequest, CallResponse};
+use crate::calls::{self, CallClient};
 use crate::relay_messages::{RelayRequest, RelayResponse};
 
 /// The bytes that are read from the journal at a time.
 const PAGE_BYTES: usize = 256 << 10;
 /// The timeout of a query to the leader.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the members may take to report their clocks.
-const CLOCK_TIMEOUT: Duration = Duration::from_millis(1500);
-/// The first wire version that answers [`CallRequest::Clock`].
-const CLOCK_SINCE: u16 = 12;
-/// The first wire version that answers [`CallRequest::ArchiveRelay`].
-const RELAY_SINCE: u16 = 13;
-const RELAY_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -93,19 +84,6 @@ pub(super) struct NodeReplica {
     pub(super) timeout: Duration,
 }
 
-impl NodeReplica {
-    /// Returns the other members that are connected, and speak at least this wire version.
-    fn connected_peers(&self, version: u16) -> Vec<PeerAddress> {
-        let status = self.status();
-        let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
-        let responds = |member: &&Member| {
-            let known = status.member(member.node.0);
-            known.is_some_and(|known| known.connected && known.wire_version >= Some(version))
-        };
-        self.caller.peers(members.iter().filter(responds))
-    }
-}
-
 impl Replica for NodeReplica {
     fn clocks(&self) -> ClockReading {
         ClockReading::now()
@@ -113,40 +91,29 @@ impl Replica for NodeReplica {
 
     // The archive must not stop for silent members, so their clocks are left out. The next check asks them again.
     fn read_member_clocks(&self) -> BoxFuture<'_, Vec<ClockSample>> {
-        let peers = self.connected_peers(CLOCK_SINCE);
+        let peers = self.caller.peers_serving::<calls::Clock>(&self.status());
         Box::pin(async move {
-            let (earliest, deadline) = (self.clocks().monotonic, Instant::now() + CLOCK_TIMEOUT);
-            let (mut calls, mut samples) = (self.caller.call_all(&peers, &CallRequest::Clock), Vec::new());
-            while let Ok(Some(call)) = timeout_at(deadline, calls.join_next()).await {
-                if let Ok((_, Ok(CallResponse::Clock(time)))) = call {
-                    let (time, latest) = (Timestamp(time), self.clocks().monotonic);
-                    samples.push(ClockSample { time, earliest, latest });
-                }
+            let earliest = self.clocks().monotonic;
+            let mut responses = self.caller.gather(&peers, calls::Clock);
+            let mut samples = Vec::new();
+            while let Some((_, unix_millis)) = responses.next().await {
+                let time = Timestamp(unix_millis);
+                let latest = self.clocks().monotonic;
+                samples.push(ClockSample { time, earliest, latest });
             }
             samples
         })
     }
 
     fn relay_peers(&self) -> Vec<NodeId> {
-        self.connected_peers(RELAY_SINCE).iter().map(|peer| peer.node).collect()
+        let peers = self.caller.peers_serving::<calls::ArchiveRelay>(&self.status());
+        peers.iter().map(|peer| peer.node).collect()
     }
 
     fn call_relay(&self, node: NodeId, request: RelayRequest) -> BoxFuture<'_, Option<RelayResponse>> {
-        let peer = self
-            .connected_peers(RELAY_SINCE)
-            .into_iter()
-            .find(|peer| peer.node == node);
-        Box::pin(async move {
-            match timeout(
-                RELAY_TIMEOUT,
-                self.caller.call(&peer?, &CallRequest::ArchiveRelay(request)),
-            )
-            .await
-            {
-                Ok(Ok(CallResponse::ArchiveRelay(response))) => Some(response),
-                _ => None,
-            }
-        })
+        let peers = self.caller.peers_serving::<calls::ArchiveRelay>(&self.status());
+        let peer = peers.into_iter().find(|peer| peer.node == node);
+        Box::pin(async move { self.caller.call(&peer?, calls::ArchiveRelay(request)).await.ok() })
     }
 
     fn status(&self) -> Arc<NodeStatus> {

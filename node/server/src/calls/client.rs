@@ -1,0 +1,180 @@
+//! Makes a call to one node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use quorum::{Incarnation, Member, NodeId};
+use settings::Settings;
+use status::NodeStatus;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use transport::frames::FrameScope;
+use transport::{CallPath, PeerAddress, PeerCallError, Transport};
+
+use super::{Call, CallRequest, CallResponse, Voters};
+use crate::recovery_messages::RecoveryCall;
+
+/// The reason why a call has not returned its response.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CallError {
+    #[error(transparent)]
+    Connection(Box<PeerCallError>),
+    #[error("the call timed out")]
+    Timeout,
+    #[error("invalid response: {0}")]
+    Invalid(#[from] serde_json::Error),
+    /// See [`CallResponse::Later`].
+    #[error("{0}")]
+    Later(String),
+    /// See [`CallResponse::UnknownOutcome`].
+    #[error("{0}")]
+    UnknownOutcome(String),
+    /// See [`CallResponse::Never`].
+    #[error("{0}")]
+    Never(String),
+    #[error("it has been removed from the cluster")]
+    Removed,
+    /// The response belongs to another call.
+    #[error("unexpected response")]
+    Unexpected,
+}
+
+impl CallError {
+    pub(super) fn from_response(response: CallResponse) -> CallError {
+        match response {
+            CallResponse::Later(reason) => CallError::Later(reason),
+            CallResponse::UnknownOutcome(reason) => CallError::UnknownOutcome(reason),
+            CallResponse::Never(reason) => CallError::Never(reason),
+            CallResponse::Removed => CallError::Removed,
+            _ => CallError::Unexpected,
+        }
+    }
+
+    /// Returns whether the callee has sent a valid response, although not the requested one.
+    pub(crate) fn is_response(&self) -> bool {
+        !matches!(self, Self::Connection(_) | Self::Timeout | Self::Invalid(_))
+    }
+
+    /// Returns whether the callee runs, but serves neither calls nor administrators yet.
+    pub(crate) fn is_starting(&self) -> bool {
+        matches!(self, CallError::Connection(cause) if cause.is_starting())
+    }
+}
+
+/// The client for calls to other nodes.
+#[derive(Clone)]
+pub(crate) struct CallClient {
+    me: NodeId,
+    /// `None` while the node has no identity.
+    pub(crate) incarnation: Option<Incarnation>,
+    transport: Transport,
+    /// Addresses to dial instead of those in the configuration.
+    dial: BTreeMap<NodeId, String>,
+}
+
+impl CallClient {
+    pub(crate) fn new(settings: &Settings, transport: Transport) -> CallClient {
+        CallClient {
+            me: settings.node,
+            incarnation: settings.member().map(|member| member.incarnation),
+            transport,
+            dial: settings.dial.clone(),
+        }
+    }
+
+    /// Returns the ID of the last recovery that this node knows, or 0.
+    pub(crate) fn generation(&self) -> u64 {
+        self.transport.generation()
+    }
+
+    /// Returns the links between all members, as far as this node knows them.
+    pub(crate) fn links(&self) -> Vec<transport::Link> {
+        self.transport.links()
+    }
+
+    /// Pings `nodes`, except this one, and returns those that do not respond within `timeout`.
+    pub(crate) async fn find_unresponsive(&self, nodes: BTreeSet<NodeId>, timeout: Duration) -> BTreeSet<NodeId> {
+        let mut pings = JoinSet::new();
+        for node in nodes.into_iter().filter(|node| *node != self.me) {
+            let transport = self.transport.clone();
+            pings.spawn(async move { (!transport.ping(node, timeout).await).then_some(node) });
+        }
+        pings.join_all().await.into_iter().flatten().collect()
+    }
+
+    /// Returns the addresses of `members`, excluding this node.
+    pub(crate) fn peers<'m>(&self, members: impl IntoIterator<Item = &'m Member>) -> Vec<PeerAddress> {
+        let others = members.into_iter().filter(|member| member.node != self.me);
+        let address = |member: &Member| PeerAddress {
+            node: member.node,
+            address: self.dial.get(&member.node).unwrap_or(&member.address).clone(),
+        };
+        others.map(address).collect()
+    }
+
+    /// Returns the addresses of a log's other members that are connected, and serve the call `C`.
+    pub(crate) fn peers_serving<C: Call>(&self, log: &NodeStatus) -> Vec<PeerAddress> {
+        let serves = |member: &&Member| log.member(member.node.0).is_some_and(C::is_served_by);
+        self.peers(log.newest_members().iter().filter(serves))
+    }
+
+    /// Waits until the names of `peers` have been looked up once, so that a short timeout is not used up by DNS.
+    pub(crate) async fn wait_for_first_lookups(&self, peers: &[PeerAddress]) {
+        let lookups = peers.iter().map(|peer| {
+            let (transport, address) = (self.transport.clone(), peer.address.clone());
+            async move { transport.wait_for_first_lookup(&address).await }
+        });
+        JoinSet::from_iter(lookups).join_all().await;
+    }
+
+    /// Returns whether a peer responds at the given address, rather than at another one that this node knows.
+    pub(crate) async fn test_address(&self, peer: &PeerAddress) -> bool {
+        let request = Voters(Vec::new()).into_request();
+        self.send(CallPath::GivenAddress, peer, request, Voters::TIMEOUT)
+            .await
+            .is_ok()
+    }
+
+    pub(crate) async fn call<C: Call>(&self, peer: &PeerAddress, call: C) -> Result<C::Response, CallError> {
+        self.call_within(peer, call, C::TIMEOUT).await
+    }
+
+    /// Like [`CallClient::call`], for a caller that cannot wait as long as the call allows.
+    pub(crate) async fn call_within<C: Call>(
+        &self,
+        peer: &PeerAddress,
+        call: C,
+        limit: Duration,
+    ) -> Result<C::Response, CallError> {
+        let request = call.into_request();
+        let path = match &request {
+            CallRequest::ArchiveRelay(request) => CallPath::Any(request.scope()),
+            CallRequest::Recovery(RecoveryCall::Values { log, .. }) => CallPath::Any(FrameScope::Log(*log)),
+            // A record names its cluster.
+            CallRequest::Recovery(RecoveryCall::Record) => CallPath::AnyGeneration,
+            _ => CallPath::Any(FrameScope::Cluster),
+        };
+
+        C::parse_response(self.send(path, peer, request, limit).await?)
+    }
+
+    async fn send(
+        &self,
+        path: CallPath,
+        peer: &PeerAddress,
+        request: CallRequest,
+        limit: Duration,
+    ) -> Result<CallResponse, CallError> {
+        let request = match (self.generation(), &request) {
+            (0, _) | (_, CallRequest::Recovery(_)) => request,
+            (generation, _) => CallRequest::InGeneration(generation, Box::new(request)),
+        };
+        let request = serde_json::to_vec(&request)?;
+
+        match timeout(limit, self.transport.call(peer, path, &request)).await {
+            Ok(Ok(response)) => Ok(serde_json::from_slice(&response)?),
+            Ok(Err(error)) => Err(CallError::Connection(error.into())),
+            Err(_elapsed) => Err(CallError::Timeout),
+        }
+    }
+}

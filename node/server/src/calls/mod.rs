@@ -1,0 +1,283 @@
+//! Request-response calls between nodes, outside any log: the table of all calls, and the client side.
+//! [`call_server`](crate::call_server) is the server side.
+//!
+//! A call needs a certificate from the cluster's CA, and uses a connection of its own. So a node can make calls
+//! before it has an identity, after it has lost it, and about a keyspace that it does not serve. The responder checks
+//! the membership that each [kind](CallRequest::kind) of call requires. Requests and responses are JSON,
+//! and are exchanged between different builds.
+
+mod client;
+mod fan_out;
+mod messages;
+pub(crate) mod reports;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use control::change_lock::Announcement;
+use control::comparison::StateReport;
+use control::join::StartReport;
+use control::node_access::{CallKind, TokenReport};
+use control::replicas::PurgeQuery;
+use control::serving::ServingReport;
+use control::verdict::{ReplicaReport, TlsReport, ZoneReport};
+use quorum::{Member, NodeId};
+use serde::{Deserialize, Serialize};
+use status::{KeyspaceStatus, MemberStatus};
+use transport::wire::{COMPARISON_SINCE, PLACEMENT_SINCE, SERVING_REPORTS_SINCE};
+
+use crate::announcements::LockReport;
+use crate::recovery_messages::{RecoveryCall, RecoveryReply};
+use crate::relay_messages::{RelayRequest, RelayResponse};
+pub(crate) use client::{CallClient, CallError};
+pub(crate) use fan_out::ask_replicas;
+pub(crate) use messages::{
+    AddressTest, ForwardedChange, ForwardedToken, ForwardedTransfer, JoinGrant, KeyspaceVoters, ServingQuery,
+    TokenQuery,
+};
+
+/// The timeout of a call that needs no shorter one. It exceeds the longest time that any node spends on a request.
+const MAX_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// A request with the type of its response. The table below implements it for each call.
+pub(crate) trait Call: Clone + Send + 'static {
+    type Response: Send + 'static;
+
+    /// The first wire version that serves the call. An older node responds with [`CallResponse::Later`].
+    const SINCE: u16;
+    /// How long a caller waits at most. A call takes about three round trips.
+    const TIMEOUT: Duration;
+
+    fn into_request(self) -> CallRequest;
+
+    /// Returns the content of the response that belongs to this call. Any other response is an error.
+    fn parse_response(response: CallResponse) -> Result<Self::Response, CallError>;
+
+    /// Returns whether `member` is connected with a wire version that serves the call.
+    fn is_served_by(member: &MemberStatus) -> bool {
+        member.connected && member.wire_version >= Some(Self::SINCE)
+    }
+}
+
+/// Generates a variant of [`CallRequest`], and a type of the same name that implements [`Call`], from each entry. The
+/// arrow points to the variant of [`CallResponse`].
+macro_rules! define_calls {
+    ($(
+        $(#[$doc:meta])*
+        $name:ident $(($request:ident: $request_type:ty))? -> $variant:ident $(($response:ident: $response_type:ty))?,
+        kind: $kind:expr, since: $since:expr, timeout: $timeout:expr;
+    )*) => {
+        /// The request of a call, as it is transmitted.
+        #[derive(Clone, Debug, Serialize, Deserialize)]
+        #[serde(rename_all = "snake_case")]
+        pub(crate) enum CallRequest {
+            $($name $(($request_type))?,)*
+            /// R14: any other request of a node that knows a recovery, with the ID of the last one.
+            InGeneration(u64, Box<CallRequest>),
+        }
+
+        impl CallRequest {
+            /// Returns the kind of the call, which determines who may make it (U7).
+            #[expect(unused_variables, reason = "few kinds depend on the request")]
+            pub(crate) fn kind(&self) -> CallKind {
+                use CallKind::{Change, OwnMembership, Status};
+                match self {
+                    $(Self::$name $(($request))? => $kind,)*
+                    Self::InGeneration(_, request) => request.kind(),
+                }
+            }
+        }
+
+        $(
+            $(#[$doc])*
+            #[derive(Clone)]
+            pub(crate) struct $name $((pub(crate) $request_type))?;
+
+            #[allow(unused_parens, reason = "they are the unit type if the response has no content")]
+            impl Call for $name {
+                type Response = ($($response_type)?);
+
+                const SINCE: u16 = $since;
+                const TIMEOUT: Duration = $timeout;
+
+                fn into_request(self) -> CallRequest {
+                    let Self $(($request))? = self;
+                    CallRequest::$name $(($request))?
+                }
+
+                fn parse_response(response: CallResponse) -> Result<Self::Response, CallError> {
+                    match response {
+                        CallResponse::$variant $(($response))? => Ok(($($response)?)),
+                        other => Err(CallError::from_response(other)),
+                    }
+                }
+            }
+        )*
+    };
+}
+
+define_calls! {
+    /// Asks whether the caller has ever been started before. Sent by an initial member with an empty disk.
+    HasRun -> HasRun(has_run: bool),
+        kind: OwnMembership, since: 10, timeout: MAX_TIMEOUT;
+
+    /// Requests a new identity. Fields other than the number, name and region are used only if the node is not a member
+    /// yet.
+    Admit(applicant: Member) -> Admitted(grant: Box<JoinGrant>),
+        kind: OwnMembership, since: 10, timeout: MAX_TIMEOUT;
+
+    /// Asks which members can vote in these keyspaces. Sent by a node that does not serve the keyspaces.
+    Voters(names: Vec<String>) -> Voters(voters: BTreeMap<String, KeyspaceVoters>),
+        kind: Status, since: 10, timeout: MAX_TIMEOUT;
+
+    /// Asks whether an incarnation of the caller that is newer than the given one has started. Sent by a running node,
+    /// and in place of [`HasStarted`] to releases before 0.6.
+    IsSuperseded(incarnation: u64) -> IsSuperseded(is_superseded: bool),
+        kind: OwnMembership, since: 10, timeout: MAX_TIMEOUT;
+
+    /// Asks whether this incarnation of the caller, or a newer one, has started. Sent before a join document is used.
+    /// Release 0.5 declines it.
+    HasStarted(incarnation: u64) -> HasStarted(report: StartReport),
+        kind: OwnMembership, since: 13, timeout: MAX_TIMEOUT;
+
+    /// Asks for the statuses of these keyspaces. Sent by a node outside their placements.
+    Keyspaces(names: Vec<String>) -> Keyspaces(statuses: Vec<KeyspaceStatus>),
+        kind: Status, since: PLACEMENT_SINCE, timeout: MAX_TIMEOUT;
+
+    /// Asks for the health of the logs with these IDs. Sent by a node without a current replica of them.
+    Reports(logs: BTreeSet<u64>) -> Reports(reports: BTreeMap<u64, ReplicaReport>),
+        kind: Status, since: 12, timeout: Duration::from_millis(1200);
+
+    /// Forwards the body of a `POST /v1/keyspaces`, whose sender the caller has authenticated. Sent by a node outside
+    /// the keyspace's placement, if either node is below wire version 12.
+    ChangeKeyspace(body: serde_json::Value) -> KeyspaceChanged(response: serde_json::Value),
+        kind: Change(None), since: PLACEMENT_SINCE, timeout: MAX_TIMEOUT;
+
+    /// Like [`ChangeKeyspace`], with the origin of the request.
+    ForwardChange(change: ForwardedChange) -> KeyspaceChanged(response: serde_json::Value),
+        kind: Change(change.incarnation), since: 12, timeout: MAX_TIMEOUT;
+
+    /// Asks how the responder serves some keyspaces, or would serve them. Sent before a move, and by a new member.
+    Serving(query: ServingQuery) -> Serving(reports: BTreeMap<u64, ServingReport>),
+        kind: Status, since: SERVING_REPORTS_SINCE, timeout: Duration::from_secs(5);
+
+    /// Asks which administrators' changes the responder is making. Sent if either node is below wire version 13.
+    Announcements -> Announcements(announced: BTreeSet<Announcement>),
+        kind: Status, since: 12, timeout: Locks::TIMEOUT;
+
+    /// Asks which changes the responder is making, and has made. Sent before and after a change is assessed.
+    Locks -> Locks(report: LockReport),
+        kind: Status, since: 13, timeout: Duration::from_secs(4);
+
+    /// Asks for the responder's wall clock. Sent by a node that uploads a continuous backup.
+    Clock -> Clock(unix_millis: i64),
+        kind: Status, since: 12, timeout: Duration::from_millis(1500);
+
+    /// Forwards a leadership transfer that the caller has authorized. Sent by a follower to its leader.
+    MoveLeader(transfer: ForwardedTransfer) -> LeaderMoved(leader: NodeId),
+        kind: Change(transfer.incarnation), since: 12, timeout: MAX_TIMEOUT;
+
+    /// Reports the caller's zone. Sent repeatedly by a member whose entry has another one.
+    ReportZone(report: ZoneReport) -> ZoneReported,
+        kind: Status, since: 12, timeout: reports::ZONE_REPORT_INTERVAL;
+
+    /// Reports the caller's expiring certificates or wrong client URL. Sent repeatedly by a member that has any.
+    ReportTls(report: TlsReport) -> TlsReported,
+        kind: Status, since: 13, timeout: reports::TLS_REPORT_INTERVAL;
+
+    /// Asks whether the caller responds at its recorded peer address. Sent by a member that cannot confirm that itself.
+    /// Release 0.5 declines it.
+    TestAddress -> AddressTested(test: AddressTest),
+        kind: Status, since: 13, timeout: MAX_TIMEOUT;
+
+    /// Asks which keyspaces are purged. Sent repeatedly by a node with a full disk.
+    Purges(query: PurgeQuery) -> Purges(numbers: BTreeSet<u64>),
+        kind: Status, since: 13, timeout: MAX_TIMEOUT;
+
+    /// Asks whether a named token exists. Sent by a node that cannot catch up in `default`.
+    Token(query: TokenQuery) -> Token(report: Option<TokenReport>),
+        kind: Status, since: 13, timeout: Duration::from_secs(2);
+
+    /// Asks for the checksums of the logs with these IDs. Sent repeatedly by their other replicas.
+    States(logs: BTreeSet<u64>) -> States(reports: BTreeMap<u64, StateReport>),
+        kind: Status, since: COMPARISON_SINCE, timeout: Duration::from_secs(4);
+
+    /// Asks about a log's unarchived entries. The responder sends them only to a member of that log inside its
+    /// placement.
+    ArchiveRelay(request: RelayRequest) -> ArchiveRelay(response: RelayResponse),
+        kind: Status, since: 13, timeout: Duration::from_secs(10);
+
+    /// A step of a recovery from a lost quorum. The recovery checks the caller itself, because it cannot wait for a
+    /// leader.
+    Recovery(call: RecoveryCall) -> Recovery(reply: RecoveryReply),
+        kind: OwnMembership, since: 13, timeout: MAX_TIMEOUT;
+}
+
+impl CallRequest {
+    /// R14: returns the request if a node of this generation may serve it. A node with an empty disk has no generation.
+    pub(crate) fn for_generation(self, own: u64) -> Option<CallRequest> {
+        match self {
+            Self::InGeneration(generation, request) => (generation == own).then_some(*request),
+            request => (own == 0 || request.kind() == CallKind::OwnMembership).then_some(request),
+        }
+    }
+}
+
+/// The response to a call, as it is transmitted.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum CallResponse {
+    /// Whether the responder knows that the caller has been started before.
+    HasRun(bool),
+    /// The caller has a new identity.
+    Admitted(Box<JoinGrant>),
+    /// The responder admits no node, because it has been removed from the cluster.
+    Removed,
+    /// The voters of each requested keyspace. A keyspace is omitted if the responder does not serve it, or if its
+    /// leader did not respond.
+    Voters(BTreeMap<String, KeyspaceVoters>),
+    /// Whether the responder knows that a later incarnation of the caller has started.
+    IsSuperseded(bool),
+    /// What the responder knows of the start of an incarnation.
+    HasStarted(StartReport),
+    /// The statuses of those requested keyspaces that the responder serves.
+    Keyspaces(Vec<KeyspaceStatus>),
+    /// The health of those requested logs of which the responder has a current replica.
+    Reports(BTreeMap<u64, ReplicaReport>),
+    /// The response to a forwarded request that has succeeded.
+    KeyspaceChanged(serde_json::Value),
+    /// The report for each requested keyspace, by number.
+    Serving(BTreeMap<u64, ServingReport>),
+    /// The changes that the responder is making.
+    Announcements(BTreeSet<Announcement>),
+    /// The changes that the responder is making, and has made.
+    Locks(LockReport),
+    /// The responder's Unix time in milliseconds.
+    Clock(i64),
+    /// The new leader after a forwarded transfer.
+    LeaderMoved(NodeId),
+    /// The responder's verdict uses the reported zone.
+    ZoneReported,
+    /// The responder's verdict uses the report about TLS.
+    TlsReported,
+    /// The result of a call to the caller's recorded peer address.
+    AddressTested(AddressTest),
+    /// The numbers of those requested keyspaces that the responder knows to be purged.
+    Purges(BTreeSet<u64>),
+    /// What the responder's state says about a token; `None` if it is incomplete or belongs to another cluster.
+    Token(Option<TokenReport>),
+    /// The checksums of those requested logs of which the responder has a replica.
+    States(BTreeMap<u64, StateReport>),
+    /// The response of a log's archiver.
+    ArchiveRelay(RelayResponse),
+    /// The result of a step of a recovery.
+    Recovery(RecoveryReply),
+    /// The request cannot be served now, for the given reason. A retry at the same node or at another node may succeed.
+    Later(String),
+    /// A forwarded keyspace change has failed for this reason, but may have taken effect. A retry may succeed.
+    UnknownOutcome(String),
+    /// The request is rejected, for this reason. An administrator must act.
+    Never(String),
+}
