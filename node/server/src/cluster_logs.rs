@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use transport::PeerAddress;
 
-use crate::announcements::Announcements;
+use crate::calls::announcements::Announcements;
 use crate::calls::reports::{TlsReports, ZoneReports};
 use crate::calls::{self, CallClient, CallError, KeyspaceVoters, ask_replicas};
 use crate::directory::KeyspaceDirectory;

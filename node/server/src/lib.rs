@@ -11,7 +11,6 @@
 mod address_warning;
 pub mod admin;
 mod advertise;
-mod announcements;
 mod audit;
 mod call_access;
 mod call_server;
@@ -32,9 +31,7 @@ mod number_file;
 mod options;
 mod peer_port;
 mod recovery;
-mod recovery_messages;
 mod recovery_state;
-mod relay_messages;
 mod revoked_nodes;
 mod self_join;
 mod serving_check;

@@ -23,6 +23,7 @@ use transport::wire::VersionRange;
 
 use crate::admin::assessor::ClusterAssessor;
 use crate::calls::CallClient;
+use crate::calls::announcements::Announcements;
 use crate::calls::reports::{TlsReports, ZoneReports};
 use crate::certificates::admin_client;
 use crate::certificates::loaded::CertificateSources;
@@ -40,9 +41,7 @@ use crate::recovery::monitor::GenerationMonitor;
 use crate::recovery_state::RecoveryState;
 use crate::serving_check::{JoinGate, ServingCheck};
 use crate::stop::StopSignal;
-use crate::{
-    SHUTDOWN_TIMEOUT, StartOptions, admin, announcements, audit, options, peer_port, revoked_nodes, superseded,
-};
+use crate::{SHUTDOWN_TIMEOUT, StartOptions, admin, audit, options, peer_port, revoked_nodes, superseded};
 
 /// How long clients have to receive the "node is stopping" error before they are disconnected.
 const CLIENT_LINGER: Duration = Duration::from_millis(500);
@@ -171,7 +170,7 @@ impl Node {
             state: group.handles.current_state.clone(),
             directory: KeyspaceDirectory::default(),
             caller: CallClient::new(&self.settings, self.parts.transport.clone()),
-            announcements: announcements::Announcements::default(),
+            announcements: Announcements::default(),
             zone_reports: ZoneReports::default(),
             tls_reports: TlsReports::default(),
         }

@@ -17,8 +17,8 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::task::block_in_place;
 use transport::Transport;
 
+use crate::calls::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::calls::{CallRequest, CallResponse};
-use crate::recovery_messages::{RecoveryCall, RecoveryReply};
 
 /// The state that the recovery and all groups of a node share.
 pub(crate) struct RecoveryState {

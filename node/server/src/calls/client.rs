@@ -11,8 +11,8 @@ use tokio::time::timeout;
 use transport::frames::FrameScope;
 use transport::{CallPath, PeerAddress, PeerCallError, Transport};
 
+use super::recovery_messages::RecoveryCall;
 use super::{Call, CallRequest, CallResponse, Voters};
-use crate::recovery_messages::RecoveryCall;
 
 /// The reason why a call has not returned its response.
 #[derive(Debug, thiserror::Error)]

@@ -6,9 +6,12 @@
 //! the membership that each [kind](CallRequest::kind) of call requires. Requests and responses are JSON,
 //! and are exchanged between different builds.
 
+pub(crate) mod announcements;
 mod client;
 mod fan_out;
 mod messages;
+pub(crate) mod recovery_messages;
+pub(crate) mod relay_messages;
 pub(crate) mod reports;
 #[cfg(test)]
 mod tests;
@@ -28,15 +31,15 @@ use serde::{Deserialize, Serialize};
 use status::{KeyspaceStatus, MemberStatus};
 use transport::wire::{COMPARISON_SINCE, PLACEMENT_SINCE, SERVING_REPORTS_SINCE};
 
-use crate::announcements::LockReport;
-use crate::recovery_messages::{RecoveryCall, RecoveryReply};
-use crate::relay_messages::{RelayRequest, RelayResponse};
+use announcements::LockReport;
 pub(crate) use client::{CallClient, CallError};
 pub(crate) use fan_out::ask_replicas;
 pub(crate) use messages::{
     AddressTest, ForwardedChange, ForwardedToken, ForwardedTransfer, JoinGrant, KeyspaceVoters, ServingQuery,
     TokenQuery,
 };
+use recovery_messages::{RecoveryCall, RecoveryReply};
+use relay_messages::{RelayRequest, RelayResponse};
 
 /// The timeout of a call that needs no shorter one. It exceeds the longest time that any node spends on a request.
 const MAX_TIMEOUT: Duration = Duration::from_secs(45);

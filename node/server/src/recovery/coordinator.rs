@@ -18,8 +18,8 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::{ExecutionError, RecoveryService, select_nodes};
+use crate::calls::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::cluster_logs::LEADER_TIMEOUT;
-use crate::recovery_messages::{RecoveryCall, RecoveryReply};
 
 /// How long a command waits for an earlier one on this node.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);

@@ -24,9 +24,9 @@ use storage::files::optional;
 use tracing::{error, warn};
 use transport::Transport;
 
+use crate::calls::recovery_messages::{FenceStatus, Readmission, RecoveryCall, RecoveryReply};
 use crate::calls::{CallRequest, CallResponse};
 use crate::group::disk::check_access;
-use crate::recovery_messages::{FenceStatus, Readmission, RecoveryCall, RecoveryReply};
 use crate::recovery_state::{load_json, save_json};
 use crate::waiting::with_transport;
 

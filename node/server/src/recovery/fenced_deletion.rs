@@ -7,7 +7,7 @@ use control::recovery::RecoveryRisk;
 use control::verdict::FencedMember;
 
 use super::{ExecutionError, RecoveryService, select_nodes};
-use crate::recovery_messages::RecoveryCall;
+use crate::calls::recovery_messages::RecoveryCall;
 
 impl RecoveryService {
     /// Deletes nothing unless all named nodes respond.

@@ -11,7 +11,7 @@ use quorum::NodeId;
 use tokio::time::{Instant, sleep};
 
 use super::{ExecutionError, RecoveryService};
-use crate::recovery_messages::{RecoveryCall, RecoveryReply};
+use crate::calls::recovery_messages::{RecoveryCall, RecoveryReply};
 
 /// How often a node looks for members that it has not reached yet, and how often it asks those with data again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -38,10 +38,10 @@ use storage::memory::MemoryBudget;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
+use crate::calls::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::calls::{self, Call, CallError};
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::AdminState;
-use crate::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::recovery_state::RecoveryState;
 pub(crate) use error::ExecutionError;
 

@@ -18,9 +18,9 @@ use tracing::{error, warn};
 use transport::{PeerAddress, Transport};
 
 use super::fenced;
+use crate::calls::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::calls::{self, CallClient};
 use crate::cluster_logs::ClusterLogs;
-use crate::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::recovery_state::RecoveryState;
 
 /// The minimum time between two rounds of calls, and the time between them while lost nodes have yet to rejoin.

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::{ExecutionError, RecoveryService};
 use crate::calls::CallError;
-use crate::recovery_messages::{FenceStatus, RecoveryCall, RecoveryReply};
+use crate::calls::recovery_messages::{FenceStatus, RecoveryCall, RecoveryReply};
 
 /// How long a lost node has to respond. Every recovery waits this long.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);

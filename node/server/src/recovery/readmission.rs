@@ -11,7 +11,7 @@ use storage::machine::RecoveryCommand;
 use tracing::warn;
 
 use super::{ExecutionError, RecoveryService};
-use crate::recovery_messages::{Readmission, RecoveryCall, RecoveryReply};
+use crate::calls::recovery_messages::{Readmission, RecoveryCall, RecoveryReply};
 
 impl RecoveryService {
     /// Readmits those of the `named` nodes that are fenced. Returns what the nodes wait for.

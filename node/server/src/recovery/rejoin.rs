@@ -15,8 +15,8 @@ use tokio::time::timeout;
 
 use super::coordinator::COMMAND_TIMEOUT;
 use super::{ExecutionError, RecoveryService, select_nodes};
+use crate::calls::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::cluster_logs::LEADER_TIMEOUT;
-use crate::recovery_messages::{RecoveryCall, RecoveryReply};
 
 impl RecoveryService {
     /// Takes the steps that are possible now.

@@ -13,7 +13,7 @@ use tokio::task::block_in_place;
 use super::replicas::LocalReplica;
 use super::survivor::PAGE_BYTES;
 use super::{ExecutionError, RecoveryService, fenced_data};
-use crate::recovery_messages::{RecoveryCall, RecoveryReply};
+use crate::calls::recovery_messages::{RecoveryCall, RecoveryReply};
 
 impl RecoveryService {
     /// Returns the least space in the directories of these replicas, which may be on different volumes. Returns `None`

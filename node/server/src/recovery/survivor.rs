@@ -16,7 +16,7 @@ use tracing::warn;
 use super::replicas::LocalReplica;
 use super::{CallResult, ExecutionError, RecoveryService, fenced_data};
 use crate::calls::CallResponse;
-use crate::recovery_messages::{RecoveryCall, RecoveryReply};
+use crate::calls::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::recovery_state::RecoveryGuard;
 
 /// How long logs stay sealed if their coordinator sends no record. It exceeds the timeout of the seal's calls.

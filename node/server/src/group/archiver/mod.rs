@@ -80,8 +80,8 @@ use tokio::task::JoinHandle;
 use tracing::{Instrument, warn};
 
 use crate::calls::CallClient;
+use crate::calls::relay_messages::{RelayRequest, RelayResponse};
 use crate::group::GroupHandles;
-use crate::relay_messages::{RelayRequest, RelayResponse};
 use default_log::DefaultLog;
 use destination::Destinations;
 use error::ArchiverError;

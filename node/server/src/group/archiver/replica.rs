@@ -21,8 +21,8 @@ use super::base_snapshot::{self, ReaderMessage};
 use super::clock_check::ClockSample;
 use super::error::ArchiverError;
 use super::source::LogSource;
+use crate::calls::relay_messages::{RelayRequest, RelayResponse};
 use crate::calls::{self, CallClient};
-use crate::relay_messages::{RelayRequest, RelayResponse};
 
 /// The bytes that are read from the journal at a time.
 const PAGE_BYTES: usize = 256 << 10;

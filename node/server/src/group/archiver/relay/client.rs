@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use super::super::clock_check::ClockSample;
 use super::super::mutant::{ArchiverMutant, mutated};
 use super::super::source::LogSource;
-use crate::relay_messages::{PageRequest, PeerState, RelayRequest, RelayResponse};
+use crate::calls::relay_messages::{PageRequest, PeerState, RelayRequest, RelayResponse};
 
 /// How often a call is sent if it gets no response.
 const ATTEMPTS: usize = 3;

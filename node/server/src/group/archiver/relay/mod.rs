@@ -11,7 +11,7 @@ use paxos::Slot;
 use quorum::NodeId;
 use storage::machine::PlacementBackup;
 
-use crate::relay_messages::{Demand, PeerState, PreviousEnd};
+use crate::calls::relay_messages::{Demand, PeerState, PreviousEnd};
 
 /// What an archiver publishes for its responses.
 #[derive(Clone)]

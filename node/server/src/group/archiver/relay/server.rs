@@ -8,7 +8,9 @@ use quorum::NodeId;
 use status::Role;
 
 use super::super::source::LogSource;
-use crate::relay_messages::{Demand, PageChunk, PageRequest, PeerState, PreviousEnd, RelayRequest, RelayResponse};
+use crate::calls::relay_messages::{
+    Demand, PageChunk, PageRequest, PeerState, PreviousEnd, RelayRequest, RelayResponse,
+};
 
 /// The most bytes in one response, which may have 1 MiB after encoding.
 const CHUNK_BYTES: usize = 384 << 10;

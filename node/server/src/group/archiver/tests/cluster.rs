@@ -37,7 +37,7 @@ use super::super::task::Archiver;
 use super::super::url_change::Backfill;
 use super::store::FaultyStore;
 use super::{KEEP, TrueClock};
-use crate::relay_messages::{RelayRequest, RelayResponse};
+use crate::calls::relay_messages::{RelayRequest, RelayResponse};
 
 static KEY: LazyLock<KeyPair> = LazyLock::new(KeyPair::generate);
 
