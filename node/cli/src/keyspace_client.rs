@@ -27,17 +27,17 @@ const SLOW_LIST_TIMEOUT: Duration = Duration::from_secs(10);
 /// A client for the keyspace routes of the admin API.
 pub(crate) struct KeyspaceClient<'a> {
     pub(crate) admin: Endpoints,
-    operator: &'a AdminCredentials,
+    credentials: &'a AdminCredentials,
 }
 
 impl<'a> KeyspaceClient<'a> {
-    pub(crate) fn new(named: &Endpoints, operator: &'a AdminCredentials) -> KeyspaceClient<'a> {
+    pub(crate) fn new(named: &Endpoints, credentials: &'a AdminCredentials) -> KeyspaceClient<'a> {
         let mut admin = named.clone();
         // An endpoint may name a keyspace, but these routes belong to the node as a whole.
         for endpoint in &mut admin.endpoints {
             *endpoint = split_keyspace(endpoint).0.to_owned();
         }
-        KeyspaceClient { admin, operator }
+        KeyspaceClient { admin, credentials }
     }
 
     /// Sends the request to each node in turn, until one accepts it or rejects it permanently. Returns the
@@ -77,7 +77,7 @@ impl<'a> KeyspaceClient<'a> {
 
     /// Returns a client for the nodes, whichever keyspace the command line names.
     pub(crate) fn client(&self) -> AdminClient {
-        AdminClient::new(&self.admin, self.operator)
+        AdminClient::new(&self.admin, self.credentials)
     }
 
     /// Returns the keyspace's status at every member that can be reached.
@@ -193,26 +193,26 @@ fn remark(response: &Value) -> Option<String> {
 #[derive(Debug, Args)]
 pub(crate) struct AdminTarget {
     #[command(flatten)]
-    pub(crate) operator: AdminCredentials,
+    pub(crate) credentials: AdminCredentials,
     #[command(flatten)]
     pub(crate) nodes: Endpoints,
 }
 
 impl AdminTarget {
     pub(crate) fn client(&self) -> AdminClient {
-        AdminClient::new(&self.nodes, &self.operator)
+        AdminClient::new(&self.nodes, &self.credentials)
     }
 
     pub(crate) fn nodes(&self) -> KeyspaceClient<'_> {
-        KeyspaceClient::new(&self.nodes, &self.operator)
+        KeyspaceClient::new(&self.nodes, &self.credentials)
     }
 }
 
 /// Ends the goal of the keyspace that the endpoints name.
-pub(crate) fn end_goal(endpoints: &Endpoints, operator: &AdminCredentials) -> Result<()> {
+pub(crate) fn end_goal(endpoints: &Endpoints, credentials: &AdminCredentials) -> Result<()> {
     let name = endpoints.endpoints.first().and_then(|endpoint| keyspace_of(endpoint));
     let request = end_goal_request(name.unwrap_or(DEFAULT), false);
-    KeyspaceClient::new(endpoints, operator).send(&request).map(drop)
+    KeyspaceClient::new(endpoints, credentials).send(&request).map(drop)
 }
 
 /// Returns the request that ends the goal of the keyspace `name`.

@@ -34,11 +34,11 @@ pub(super) struct Arguments {
     #[command(flatten)]
     nodes: Endpoints,
     #[command(flatten)]
-    operator: AdminCredentials,
+    credentials: AdminCredentials,
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let Arguments { nodes, operator, .. } = arguments;
+    let Arguments { nodes, credentials, .. } = arguments;
     nodes.trust.install();
     let level = arguments.level.clone();
     let (method, body) = if level.is_some() || arguments.reset {
@@ -48,7 +48,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         ("GET", String::new())
     };
     let ask = |node: &str| -> Result<LogLevel> {
-        let response = request(method, node, PATH, &body, operator, nodes.timeout);
+        let response = request(method, node, PATH, &body, credentials, nodes.timeout);
         match response.map_err(|error| anyhow!("{error}"))? {
             (200, text) => serde_json::from_str(&text).with_context(|| node.to_owned()),
             (404, _) => bail!("{node} runs an older version that can change its log level only with a restart"),

@@ -72,7 +72,7 @@ struct NodeArgs {
     #[command(flatten)]
     admin: Endpoints,
     #[command(flatten)]
-    operator: AdminCredentials,
+    credentials: AdminCredentials,
 }
 
 /// Validates a node name, which becomes part of a URL path.
@@ -126,7 +126,7 @@ fn request_permit(about: &NodeArgs, time: Duration, force: bool) -> Result<()> {
         anyway: force,
         taken: false,
     };
-    let response = AdminClient::new(&about.admin, &about.operator).send(&calls::request_permit(&asked))?;
+    let response = AdminClient::new(&about.admin, &about.credentials).send(&calls::request_permit(&asked))?;
     if is_json() {
         print_json(response);
         return Ok(());
@@ -156,7 +156,7 @@ pub(super) fn outage_warning(node: &str, keyspaces: &[String]) -> Option<String>
 }
 
 fn end_permit(about: &NodeArgs) -> Result<()> {
-    AdminClient::new(&about.admin, &about.operator).send(&calls::end_permit(&about.node))?;
+    AdminClient::new(&about.admin, &about.credentials).send(&calls::end_permit(&about.node))?;
     let text = format!("{} is not in maintenance", about.node);
     print_step_with("done", &text, json!({ "node": about.node }));
     Ok(())

@@ -155,13 +155,13 @@ impl ServiceBuilder {
         };
         crate::advertise::start(settings, &self.logs, &others);
         let sponsor = self_join::start(settings, &self.logs, &others);
-        let (api, pages) = self.build_services(settings, handles, registry, Some(others));
+        let (api, admin_state) = self.build_services(settings, handles, registry, Some(others));
         let (calls, keyspaces) = (
             self.transport.accept_calls(),
-            KeyspaceAdmin::new(pages.clone(), catalogue.clone()),
+            KeyspaceAdmin::new(admin_state.clone(), catalogue.clone()),
         );
         tokio::spawn(crate::comparison::run(
-            pages.clone(),
+            admin_state.clone(),
             self.logs.caller.clone(),
             self.hashes.clone(),
         ));
@@ -169,14 +169,14 @@ impl ServiceBuilder {
             settings: settings.clone(),
             state: self.recovery,
             logs: self.logs.clone(),
-            default: pages.clone(),
+            default: admin_state.clone(),
             memory: self.budget,
             command: tokio::sync::Mutex::default(),
         });
         recovery.start_fenced_reports();
         tokio::spawn(call_server::run(
             calls,
-            pages.clone(),
+            admin_state.clone(),
             self.logs.clone(),
             keyspaces,
             sponsor,
@@ -191,10 +191,10 @@ impl ServiceBuilder {
                 .map(|tls| tls.with_domain(settings.domain.as_deref())),
             rejections: doors.for_port("clients"),
             traffic: bytes.for_port("clients"),
-            pages: http::client_port_routes(pages.clone()),
+            pages: http::client_port_routes(admin_state.clone()),
             resolver: names.clone(),
         };
-        let operators = Port {
+        let admin_port = Port {
             tls: ports.http_tls,
             rejections: doors.for_port("http"),
             traffic: bytes.for_port("http"),
@@ -232,12 +232,18 @@ impl ServiceBuilder {
             .merge(http::certificates::router(self.certificates))
             .merge(http::recovery::router(recovery))
             .merge(http::revocations::router(revocations));
-        let pages = tokio::spawn(http::serve(pages, catalogue, maintenance, operators, stopping.clone()));
+        let admin_server = tokio::spawn(http::serve(
+            admin_state,
+            catalogue,
+            maintenance,
+            admin_port,
+            stopping.clone(),
+        ));
         async move {
             if let Err(panic) = clients.await {
                 error!(error = %panic, "client API task panicked");
             }
-            if let Err(panic) = pages.await {
+            if let Err(panic) = admin_server.await {
                 error!(error = %panic, "admin HTTP task panicked");
             }
         }
@@ -278,21 +284,21 @@ impl ServiceBuilder {
         let (requests, shut) = (handles.requests.clone(), handles.leases.stopping.clone());
         let name = settings.keyspace_name().unwrap_or(settings::keyspace::DEFAULT);
         let gate = client_ca::start(&self.serving_check, name, &handles, self.renewals.clone(), stop.clone());
-        let (api, pages) = self.build_services(settings, handles, registry, None);
+        let (api, admin_state) = self.build_services(settings, handles, registry, None);
         let api = api.with_client_ca_gate(gate).with_keyspace_urls(api::KeyspaceUrls {
             domain: settings.domain.clone(),
             url: settings.keyspace_url(),
         });
-        tokio::spawn(http::run_stats_sampler(pages.clone(), stop.clone()));
+        tokio::spawn(http::run_stats_sampler(admin_state.clone(), stop.clone()));
         OpenKeyspace {
             requests,
             clients: Arc::new(KeyspaceServices::new(
                 api,
-                http::client_port_routes(pages.clone()),
+                http::client_port_routes(admin_state.clone()),
                 &shut,
             )),
-            admin_routes: http::log_routes(pages.clone()),
-            admin_state: pages,
+            admin_routes: http::log_routes(admin_state.clone()),
+            admin_state,
         }
     }
 
@@ -345,7 +351,7 @@ impl ServiceBuilder {
         .with_origins(settings.cors.clone());
         let transport = self.transport.clone();
         let quorums = Arc::new(QuorumAnalyzer::new(Box::new(move |node| transport.round_trip(node))));
-        let pages = AdminState {
+        let admin_state = AdminState {
             recent: RecentStats::new(metrics, handles.requests.clone()),
             requests: handles.requests,
             gauges: NodeGauges::new(&registry),
@@ -371,6 +377,6 @@ impl ServiceBuilder {
             gateway: api::json_gateway(api.clone()),
             others,
         };
-        (api, Arc::new(pages))
+        (api, Arc::new(admin_state))
     }
 }

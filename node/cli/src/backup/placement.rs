@@ -195,7 +195,7 @@ impl RestorePlacement {
             let change = Reconfiguration {
                 polled: &live.known_endpoints(&nodes.admin),
                 targets: &nodes.admin,
-                operator: &admin.operator,
+                credentials: &admin.credentials,
                 accept: RiskKind::value_variants(),
                 ends_goal: live.most_current().goal.is_some(),
                 timeout: RECONFIGURE_TIMEOUT,

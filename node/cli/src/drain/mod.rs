@@ -81,7 +81,7 @@ pub(super) struct Arguments {
     #[arg(long, conflicts_with = "wait")]
     force: bool,
     #[command(flatten)]
-    operator: AdminCredentials,
+    credentials: AdminCredentials,
     #[command(flatten)]
     trust: TlsOptions,
 }
@@ -102,11 +102,11 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 
 fn prepare_stop(arguments: &Arguments) -> Result<&'static str> {
     let settings = arguments.settings.as_deref().and_then(load_settings);
-    let (endpoint, operator) = resolve_target(arguments, settings.as_ref());
+    let (endpoint, credentials) = resolve_target(arguments, settings.as_ref());
     choose_trust(arguments, settings.as_ref(), &endpoint).install();
     let departure = DrainingNode {
         endpoint: &endpoint,
-        operator: &operator,
+        credentials: &credentials,
         started_at: Instant::now(),
         max_wait: arguments.wait.unwrap_or_default(),
         granted_until: Instant::now().into(),
@@ -115,7 +115,7 @@ fn prepare_stop(arguments: &Arguments) -> Result<&'static str> {
     if arguments.force {
         departure.record_forced_permit();
         // The last nodes of a cluster cannot transfer leadership, and must stop regardless.
-        if let Err(reason) = drain(arguments, &endpoint, &operator) {
+        if let Err(reason) = drain(arguments, &endpoint, &credentials) {
             eprintln!("synod drain: {reason:#}");
         }
         departure.warn_about_outage();
@@ -125,13 +125,13 @@ fn prepare_stop(arguments: &Arguments) -> Result<&'static str> {
         return Ok("the node may be stopped without a maintenance permit");
     }
     if arguments.wait.is_none() {
-        let drained = drain(arguments, &endpoint, &operator);
+        let drained = drain(arguments, &endpoint, &credentials);
         departure.warn_about_outage();
         return drained;
     }
     let mut watch = ShutdownDetector::new(Supervisor::detect(), arguments.cluster_stop_after);
     let has_permit = departure.wait_for(PermitKind::Granted, &mut watch);
-    let drained = drain(arguments, &endpoint, &operator);
+    let drained = drain(arguments, &endpoint, &credentials);
     if has_permit {
         // V5: confirm the permit again, because other nodes may have failed during the drain.
         departure.wait_for(PermitKind::Taken, &mut watch);
@@ -140,7 +140,7 @@ fn prepare_stop(arguments: &Arguments) -> Result<&'static str> {
     drained
 }
 
-fn drain(arguments: &Arguments, endpoint: &str, operator: &AdminCredentials) -> Result<&'static str> {
+fn drain(arguments: &Arguments, endpoint: &str, credentials: &AdminCredentials) -> Result<&'static str> {
     let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
     let request = DrainRequest {
         linger_ms: millis(arguments.linger),
@@ -148,7 +148,7 @@ fn drain(arguments: &Arguments, endpoint: &str, operator: &AdminCredentials) -> 
     };
     let json = serde_json::to_string(&request)?;
     let timeout = arguments.timeout + RESPONSE_GRACE_PERIOD;
-    let (code, body) = post(endpoint, "/v1/drain", &json, operator, timeout)?;
+    let (code, body) = post(endpoint, "/v1/drain", &json, credentials, timeout)?;
     if code != 200 {
         bail!("{endpoint}: HTTP status {code}: {}", body.trim());
     }
@@ -204,21 +204,21 @@ fn load_settings(file: &Path) -> Option<Settings> {
 fn resolve_target(arguments: &Arguments, settings: Option<&Settings>) -> (String, AdminCredentials) {
     let endpoint = arguments.endpoint.clone();
     let endpoint = endpoint.or_else(|| settings.map(|settings| local_address(settings.listen.http).to_string()));
-    let mut operator = arguments.operator.clone();
+    let mut credentials = arguments.credentials.clone();
     if let Some(settings) = settings {
         // The environment variable may name a token file that only root can read. In that case, use the path from the
         // settings, which points to the systemd unit's readable copy of the token.
         let closed = |file: &PathBuf| File::open(file).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
-        let given = operator.token_file.take();
+        let given = credentials.token_file.take();
         let given = given.filter(|file| settings.admin_token_file.is_none() || !closed(file));
-        operator.token_file = given.or_else(|| settings.admin_token_file.clone());
+        credentials.token_file = given.or_else(|| settings.admin_token_file.clone());
         // The node's peer certificate is also valid as a client certificate.
-        operator.shown = Some(ClientCertificate {
+        credentials.shown = Some(ClientCertificate {
             certificate: settings.certificates.certificate.clone(),
             key: settings.certificates.key.clone(),
         });
     }
-    (endpoint.unwrap_or_else(|| DEFAULT_ENDPOINT.to_owned()), operator)
+    (endpoint.unwrap_or_else(|| DEFAULT_ENDPOINT.to_owned()), credentials)
 }
 
 /// Returns the address at which a local process can connect to a listener. A wildcard address becomes the loopback
@@ -262,18 +262,21 @@ mod tests {
         assert_eq!(resolve(&[], None).0, DEFAULT_ENDPOINT);
         std::fs::write(&token, "0123456789abcdef").expect("written");
         let settings = load_settings(&file).expect("valid settings");
-        let (endpoint, operator) = resolve(&[], Some(&settings));
+        let (endpoint, credentials) = resolve(&[], Some(&settings));
         assert_eq!(
-            (endpoint.as_str(), operator.token_file),
+            (endpoint.as_str(), credentials.token_file),
             ("127.0.0.1:9480", Some(token))
         );
-        let shown = operator.shown.expect("the node has a certificate");
+        let shown = credentials.shown.expect("the node has a certificate");
         assert_eq!(
             (shown.certificate, shown.key),
             (directory.path().join("c"), directory.path().join("k"))
         );
-        let (endpoint, operator) = resolve(&["--endpoints", "db:1", "--token-file", "mine"], Some(&settings));
-        assert_eq!((endpoint.as_str(), operator.token_file), ("db:1", Some("mine".into())));
+        let (endpoint, credentials) = resolve(&["--endpoints", "db:1", "--token-file", "mine"], Some(&settings));
+        assert_eq!(
+            (endpoint.as_str(), credentials.token_file),
+            ("db:1", Some("mine".into()))
+        );
     }
 
     #[test]

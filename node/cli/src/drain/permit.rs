@@ -28,7 +28,7 @@ const MAX_FAILED_REQUESTS: u32 = 3;
 /// The node that is being drained, and the state of its wait for a permit.
 pub(super) struct DrainingNode<'a> {
     pub(super) endpoint: &'a str,
-    pub(super) operator: &'a AdminCredentials,
+    pub(super) credentials: &'a AdminCredentials,
     pub(super) started_at: Instant,
     /// How long to wait before the node stops without a permit.
     pub(super) max_wait: Duration,
@@ -117,7 +117,7 @@ impl DrainingNode<'_> {
 
     fn preview_stop(&self) -> Result<Vec<String>> {
         let path = format!("{PATH}/{}", self.status("")?.node);
-        match request("GET", self.endpoint, &path, "", self.operator, RESPONSE_TIMEOUT)? {
+        match request("GET", self.endpoint, &path, "", self.credentials, RESPONSE_TIMEOUT)? {
             (200, body) => Ok(serde_json::from_str::<StopPreview>(&body)?.stops),
             (404 | 405, _) => Err(anyhow!("it runs an older version")),
             (code, body) => Err(anyhow!("{}: HTTP status {code}: {}", self.endpoint, body.trim())),
@@ -142,7 +142,7 @@ impl DrainingNode<'_> {
             self.endpoint,
             PATH,
             &json,
-            self.operator,
+            self.credentials,
             RESPONSE_TIMEOUT + RESPONSE_GRACE_PERIOD,
         )?;
         let response: Value = serde_json::from_str(&body).unwrap_or_default();
@@ -178,7 +178,7 @@ impl DrainingNode<'_> {
         // These routes need no token, so they work even if its file is unreadable.
         let anonymous = AdminCredentials {
             token_file: None,
-            ..self.operator.clone()
+            ..self.credentials.clone()
         };
         match request("GET", self.endpoint, path, "", &anonymous, RESPONSE_GRACE_PERIOD)? {
             (200, body) => Ok(Some(body)),

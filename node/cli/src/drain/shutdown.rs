@@ -59,8 +59,14 @@ pub(super) enum AnnounceError {
 /// Sets the stop intent of the draining node.
 pub(super) fn announce(node: &DrainingNode<'_>, intent: StopIntent) -> Result<(), AnnounceError> {
     let json = serde_json::json!(intent).to_string();
-    match post(node.endpoint, INTENT_PATH, &json, node.operator, RESPONSE_GRACE_PERIOD)
-        .map_err(AnnounceError::Unreachable)?
+    match post(
+        node.endpoint,
+        INTENT_PATH,
+        &json,
+        node.credentials,
+        RESPONSE_GRACE_PERIOD,
+    )
+    .map_err(AnnounceError::Unreachable)?
     {
         (200, _) => Ok(()),
         (404, _) => Err(AnnounceError::Unsupported),

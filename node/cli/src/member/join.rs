@@ -141,7 +141,7 @@ pub(super) fn replace(replace: &ReplaceArgs) -> Result<()> {
 /// S6: adds the node's current region to the replacement of a placed keyspace's member, if the old one is not allowed.
 fn with_current_region(replace: &ReplaceArgs, live: &ClusterStatus, after: Configuration) -> Result<Configuration> {
     let common = &replace.options.common;
-    let nodes = KeyspaceClient::new(&common.admin, &common.operator);
+    let nodes = KeyspaceClient::new(&common.admin, &common.credentials);
     let Some(name) = keyspace(&common.admin) else {
         return Ok(after);
     };

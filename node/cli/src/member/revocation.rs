@@ -58,7 +58,7 @@ pub(super) struct AllowArgs {
 #[derive(Debug, Args)]
 struct ChangeOptions {
     #[command(flatten)]
-    operator: AdminCredentials,
+    credentials: AdminCredentials,
     #[command(flatten)]
     common: RevokedArgs,
 }
@@ -121,7 +121,7 @@ pub(super) fn fetch_revoked(admin: &Endpoints) -> Result<Vec<RevokedNode>> {
 
 fn change(options: &ChangeOptions, node: NodeId, request: RevocationRequest) -> Result<()> {
     let revoked =
-        AdminClient::new(&options.common.admin, &options.operator).send(&calls::change_revocation(&request))?;
+        AdminClient::new(&options.common.admin, &options.credentials).send(&calls::change_revocation(&request))?;
     let text = match revoked.iter().find(|entry| entry.node == node) {
         Some(entry) => format!("node {node}: {} are revoked", describe(entry)),
         None => format!("node {node}: no certificate is revoked"),

@@ -164,7 +164,7 @@ struct SynodOptions {
     )]
     endpoints: Vec<String>,
     #[command(flatten)]
-    operator: AdminCredentials,
+    credentials: AdminCredentials,
     /// Like --cacert, but for the Synod nodes
     #[arg(long, value_name = "FILE")]
     synod_cacert: Option<PathBuf>,
@@ -188,7 +188,7 @@ impl Arguments {
 
     /// Returns the options of the migration. It may prompt for the old etcd's password.
     pub(super) fn to_options(&self) -> Result<MigrationOptions> {
-        let AdminTarget { operator, nodes } = self.admin_target();
+        let AdminTarget { credentials, nodes } = self.admin_target();
         Ok(MigrationOptions {
             mode: self.mode(),
             dry_run: self.dry_run,
@@ -201,7 +201,7 @@ impl Arguments {
             keyspace: self.keyspace.clone(),
             regions: self.placement.choice().regions().to_vec(),
             nodes,
-            credentials: operator,
+            credentials,
             urls: self.urls.clone(),
             etcd_tls: self.trust.clone().or_environment(),
             // `--rollback` does not contact the old etcd, so it must not prompt for a password.
@@ -236,7 +236,7 @@ impl Arguments {
         };
         let (endpoints, timeout) = (synod.endpoints.clone(), self.timeout.unwrap_or(NODE_TIMEOUT));
         AdminTarget {
-            operator: synod.operator.clone(),
+            credentials: synod.credentials.clone(),
             nodes: Endpoints {
                 endpoints,
                 timeout,

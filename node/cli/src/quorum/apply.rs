@@ -75,7 +75,7 @@ pub(super) struct ApplyArgs {
 #[derive(Debug, Args)]
 pub(crate) struct ReconfigureOptions {
     #[command(flatten)]
-    pub(crate) operator: AdminCredentials,
+    pub(crate) credentials: AdminCredentials,
     /// Accepts a risk; may be repeated
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
     pub(crate) accept: Vec<RiskKind>,
@@ -205,12 +205,12 @@ impl ConfigurationChange<'_> {
             // In JSON, a dry run prints one object only.
             eprintln!("this change would end the survival goal ({goal})");
         } else if self.live.newest().is_same(self.after) {
-            end_goal(&options.admin, &options.operator)?;
+            end_goal(&options.admin, &options.credentials)?;
         }
         self.change(true)?;
         if !self.dry_run {
             // The change has ended the goal, unless the leader happened to derive the same system first.
-            end_goal(&options.admin, &options.operator)?;
+            end_goal(&options.admin, &options.credentials)?;
             let text = format!("the survival goal ({goal}) has ended: the quorum system is no longer derived from it");
             print_step("goal_ended", &text);
         }
@@ -231,7 +231,7 @@ impl ConfigurationChange<'_> {
             }
         } else {
             let round_trips = live.round_trips();
-            let assessment = fetch_assessment(live, &options.admin, &options.operator, after, ends_goal)?;
+            let assessment = fetch_assessment(live, &options.admin, &options.credentials, after, ends_goal)?;
             let mut accept = options.accept.clone();
             // A node's assessment already takes the goal of each keyspace into account.
             if assessment.is_none() && live.most_current().accepts_region_risk() && !ends_goal {
@@ -254,7 +254,7 @@ impl ConfigurationChange<'_> {
         let way = Reconfiguration {
             polled: &live.known_endpoints(&options.admin),
             targets: &options.admin,
-            operator: &options.operator,
+            credentials: &options.credentials,
             accept: &options.accept,
             ends_goal,
             timeout: options.wait,

@@ -37,7 +37,7 @@ pub(crate) struct Reconfiguration<'a> {
     /// nodes may reject changes from this machine, and must not receive the admin token.
     pub(crate) targets: &'a Endpoints,
     /// The admin credentials.
-    pub(crate) operator: &'a AdminCredentials,
+    pub(crate) credentials: &'a AdminCredentials,
     /// The accepted risks.
     pub(crate) accept: &'a [RiskKind],
     /// Whether the change ends the survival goal.
@@ -290,7 +290,7 @@ impl Reconfiguration<'_> {
             strict: true,
             dry_run: false,
         };
-        let mut node = AdminClient::new(self.targets, self.operator).at([endpoint]);
+        let mut node = AdminClient::new(self.targets, self.credentials).at([endpoint]);
         let response = change_client::send(&mut node, request)?;
         let epoch = configuration.epoch();
         match response {

@@ -63,7 +63,7 @@ pub(super) struct SaveArgs {
     #[arg(long, value_parser = parse_duration)]
     timeout: Option<Duration>,
     #[command(flatten)]
-    operator: AdminCredentials,
+    credentials: AdminCredentials,
     #[command(flatten)]
     trust: TlsOptions,
     #[command(flatten)]
@@ -164,7 +164,7 @@ impl SaveArgs {
         let fetch = |page: &str| {
             try_endpoints(&endpoints, |endpoint| {
                 backup::save_encrypted_from(file, recipients, |take| {
-                    download(endpoint, page, &self.operator, self.read_timeout(), take)
+                    download(endpoint, page, &self.credentials, self.read_timeout(), take)
                 })
             })
         };

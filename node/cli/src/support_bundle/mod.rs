@@ -55,7 +55,7 @@ impl Arguments {
         ensure!(!self.to.exists(), "{path} exists: remove it, or choose another name");
         let directory = self.to.parent().unwrap_or(Path::new("."));
         let file = NamedTempFile::new_in(directory).with_context(|| format!("cannot create {path}"))?;
-        let redactor = Redactor::for_process(self.admin.operator.token_file.as_deref());
+        let redactor = Redactor::for_process(self.admin.credentials.token_file.as_deref());
         let (live, unreached) = self.survey()?;
         let nodes = Vec::from_iter(live.iter().flat_map(|live| self.collect(live, &redactor)));
 

@@ -97,7 +97,7 @@ fn read_keyspace_statuses(endpoint: &str, keyspaces: &[Value], timeout: Duration
 }
 
 fn read_diagnostics(endpoint: &str, admin: &AdminTarget, timeout: Duration) -> Result<Diagnostics> {
-    let response = request("GET", endpoint, diagnostics::PATH, "", &admin.operator, timeout)?;
+    let response = request("GET", endpoint, diagnostics::PATH, "", &admin.credentials, timeout)?;
     Ok(serde_json::from_str(&check_response(response)?)?)
 }
 

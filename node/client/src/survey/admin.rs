@@ -219,10 +219,10 @@ pub fn post(
     endpoint: &str,
     path: &str,
     json: &str,
-    operator: &AdminCredentials,
+    credentials: &AdminCredentials,
     timeout: Duration,
 ) -> Result<(u16, String), RequestError> {
-    request("POST", endpoint, path, json, operator, timeout)
+    request("POST", endpoint, path, json, credentials, timeout)
 }
 
 /// Like [`post`], with any method.
@@ -231,10 +231,11 @@ pub fn request(
     endpoint: &str,
     path: &str,
     json: &str,
-    operator: &AdminCredentials,
+    credentials: &AdminCredentials,
     timeout: Duration,
 ) -> Result<(u16, String), RequestError> {
-    exchange(method, endpoint, path, Some(json), Some(operator), timeout).map(|response| (response.code, response.body))
+    exchange(method, endpoint, path, Some(json), Some(credentials), timeout)
+        .map(|response| (response.code, response.body))
 }
 
 /// A complete response.
@@ -275,11 +276,11 @@ pub(crate) fn exchange(
 pub fn download<E: From<RequestError>>(
     endpoint: &str,
     path: &str,
-    operator: &AdminCredentials,
+    credentials: &AdminCredentials,
     timeout: Duration,
     write: &mut dyn FnMut(&[u8]) -> Result<(), E>,
 ) -> Result<(), E> {
-    let request = AdminRequest::new("GET", endpoint, path, None, Some(operator), timeout)?;
+    let request = AdminRequest::new("GET", endpoint, path, None, Some(credentials), timeout)?;
     let failed = |cause| RequestError::transport(&request.node, cause);
     let endpoint = request.node.to_string();
     block_on(async {

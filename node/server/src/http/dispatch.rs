@@ -57,20 +57,20 @@ async fn dispatch(
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     mut request: Request,
 ) -> Response {
-    let (keyspace, pages) = match by_path(request.uri()) {
+    let (keyspace, routes) = match by_path(request.uri()) {
         Some((name, page)) => {
             *request.uri_mut() = page;
-            let pages = dispatcher.routes_of(&name);
-            (name, pages)
+            let routes = dispatcher.routes_of(&name);
+            (name, routes)
         }
         // A host name selects another keyspace only for public routes, which are not audited.
         None => (DEFAULT.to_owned(), dispatcher.by_host(&request)),
     };
-    match pages {
+    match routes {
         Ok(_) if request.uri().path().starts_with("/v3") => {
             RequestRejection::not_found(WRONG_PORT_MESSAGE).respond(request).await
         }
-        Ok(pages) => authorization::serve(&dispatcher.default, peer, &keyspace, pages, request).await,
+        Ok(routes) => authorization::serve(&dispatcher.default, peer, &keyspace, routes, request).await,
         Err(refusal) => refusal.respond(request).await,
     }
 }

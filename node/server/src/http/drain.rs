@@ -22,7 +22,7 @@ use crate::directory::AdminState;
 /// The maximum timeout of a drain. Proxies would close a connection that stays idle for longer.
 const MAX_TIMEOUT: Duration = Duration::from_secs(600);
 
-pub(super) async fn drain(State(pages): State<Arc<AdminState>>, Json(request): Json<DrainRequest>) -> Response {
+pub(super) async fn drain(State(admin_state): State<Arc<AdminState>>, Json(request): Json<DrainRequest>) -> Response {
     let (linger, timeout) = (
         Duration::from_millis(request.linger_ms),
         Duration::from_millis(request.timeout_ms),
@@ -35,7 +35,7 @@ pub(super) async fn drain(State(pages): State<Arc<AdminState>>, Json(request): J
         return (StatusCode::BAD_REQUEST, reason).into_response();
     }
     // The drain continues if the client disconnects.
-    let (drain, requests) = (pages.drain.clone(), pages.requests.clone());
+    let (drain, requests) = (admin_state.drain.clone(), admin_state.requests.clone());
     match tokio::spawn(async move { drain.run(&requests, DrainTimeouts { linger, timeout }).await }).await {
         Ok(drained) => Json(drained).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("drain failed: {error}\n")).into_response(),

@@ -21,10 +21,10 @@ use super::audit::AuditEntry;
 use crate::admin::keyspaces::{KeyspaceAdmin, KeyspaceError, KeyspaceRouteSources};
 use crate::directory::AdminState;
 
-pub(super) fn router(pages: Arc<AdminState>, catalogue: KeyspaceRouteSources) -> Router {
+pub(super) fn router(admin_state: Arc<AdminState>, catalogue: KeyspaceRouteSources) -> Router {
     Router::new()
         .route(PATH, get(list).post(change))
-        .with_state(KeyspaceAdmin::new(pages, catalogue))
+        .with_state(KeyspaceAdmin::new(admin_state, catalogue))
 }
 
 /// Describes a request for the audit log, and returns whether it is a dry run. A backup URL may contain credentials, so

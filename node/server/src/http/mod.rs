@@ -82,16 +82,16 @@ use crate::directory::AdminState;
 
 /// Serves the admin port until `stop` becomes true. `more` has additional node-wide routes.
 pub async fn serve(
-    pages: Arc<AdminState>,
+    admin_state: Arc<AdminState>,
     keyspaces: KeyspaceRouteSources,
     more: Router,
     port: Port,
     stop: watch::Receiver<bool>,
 ) {
     let directory = keyspaces.directory.clone();
-    let own = router(pages.clone()).merge(keyspaces::router(pages.clone(), keyspaces));
-    let router = dispatch::router(own.merge(more), pages.clone(), directory, port.resolver.clone());
-    let (clients, stopping) = (pages.listen.clients, stop.clone());
+    let own = router(admin_state.clone()).merge(keyspaces::router(admin_state.clone(), keyspaces));
+    let router = dispatch::router(own.merge(more), admin_state.clone(), directory, port.resolver.clone());
+    let (clients, stopping) = (admin_state.listen.clients, stop.clone());
     let serve = move |guest: AcceptedConnection| {
         let (router, stop) = (router.clone(), listen::stopped(stopping.clone()));
         async move {
@@ -108,28 +108,28 @@ pub async fn serve(
             }
         }
     };
-    tokio::spawn(run_stats_sampler(pages, stop.clone()));
+    tokio::spawn(run_stats_sampler(admin_state, stop.clone()));
     listen::accept(port, stop, serve).await;
 }
 
 /// Samples the statistics of the last minute until `stop` becomes true.
-pub async fn run_stats_sampler(pages: Arc<AdminState>, stop: watch::Receiver<bool>) {
+pub async fn run_stats_sampler(admin_state: Arc<AdminState>, stop: watch::Receiver<bool>) {
     tokio::select! {
-        () = pages.recent.run_sampler() => {}
+        () = admin_state.recent.run_sampler() => {}
         () = listen::stopped(stop) => {}
     }
 }
 
 /// Returns the HTTP routes of the client port, except the health routes, which the API serves itself.
-pub fn client_port_routes(pages: Arc<AdminState>) -> Router {
+pub fn client_port_routes(admin_state: Arc<AdminState>) -> Router {
     let elsewhere = format!(
         "This is the client port (listen.clients): the etcd API, /health, /livez, /readyz, /version, /metrics. Everything else is at listen.http, {}\n",
-        pages.listen.http
+        admin_state.listen.http
     );
     Router::new()
         .route("/version", get(version))
         .route("/metrics", get(metrics_with_etcd_names))
-        .with_state(pages)
+        .with_state(admin_state)
         .fallback(async move || (StatusCode::NOT_FOUND, elsewhere.clone()))
 }
 
@@ -140,24 +140,24 @@ fn refusal(code: StatusCode, reason: &impl ToString) -> Response {
     (code, Json(body)).into_response()
 }
 
-fn router(pages: Arc<AdminState>) -> Router {
+fn router(admin_state: Arc<AdminState>) -> Router {
     let of_the_node = Router::new()
         .route("/v1/drain", post(drain::drain))
         .route(admin_api::log_level::PATH, get(log_level::show).post(log_level::change))
         .merge(tokens::router())
         .merge(console::router())
-        .with_state(pages.clone());
-    log_routes(pages.clone())
+        .with_state(admin_state.clone());
+    log_routes(admin_state.clone())
         .merge(of_the_node)
-        .route("/v1/links", get(links).with_state(pages.clone()))
-        .route("/v1/verdict", get(verdict).with_state(pages))
+        .route("/v1/links", get(links).with_state(admin_state.clone()))
+        .route("/v1/verdict", get(verdict).with_state(admin_state))
 }
 
 /// Returns the routes that every log has. They must be served through [`serve`], which authorizes the requests.
-pub fn log_routes(pages: Arc<AdminState>) -> Router {
+pub fn log_routes(admin_state: Arc<AdminState>) -> Router {
     Router::new()
         .route("/v1/reconfigure", post(reconfigure::reconfigure))
-        .route_service(BACKUP_PATH, pages.backup.clone())
+        .route_service(BACKUP_PATH, admin_state.backup.clone())
         .route("/livez", get(livez))
         .route("/livez/{check}", get(livez))
         .route("/readyz", get(readyz))
@@ -171,8 +171,8 @@ pub fn log_routes(pages: Arc<AdminState>) -> Router {
         .merge(import::router())
         .merge(rollback::router())
         .merge(usage::router())
-        .with_state(pages.clone())
-        .merge(pages.checks.clone())
+        .with_state(admin_state.clone())
+        .merge(admin_state.checks.clone())
 }
 
 /// The response of `/v1/status`: the node's status, and the statistics of the last minute.
@@ -188,63 +188,63 @@ struct StatusResponse<'a> {
     last_commit: Option<LastCommit>,
 }
 
-async fn status(State(pages): State<Arc<AdminState>>) -> Response {
+async fn status(State(admin_state): State<Arc<AdminState>>) -> Response {
     run_blocking(move || {
-        let mut node = pages.requests.status();
-        if let Some(others) = pages.others.as_ref().filter(|_| node.may_stop.is_some()) {
+        let mut node = admin_state.requests.status();
+        if let Some(others) = admin_state.others.as_ref().filter(|_| node.may_stop.is_some()) {
             Arc::make_mut(&mut node).needed_by = Some(crate::admin::removal::needed_by(&node, &others.directory));
         }
-        if node.client_port_unprotected && pages.state.auth().enabled {
+        if node.client_port_unprotected && admin_state.state.auth().enabled {
             Arc::make_mut(&mut node).client_port_unprotected = false;
         }
-        if pages.others.is_some()
-            && let Err(error) = drain_access::check(&pages)
+        if admin_state.others.is_some()
+            && let Err(error) = drain_access::check(&admin_state)
         {
             Arc::make_mut(&mut node).drain_access_error = Some(error.to_string());
         }
-        if let Some(warning) = (pages.others.as_ref()).and_then(|others| others.address_warning.current(&node)) {
+        if let Some(warning) = (admin_state.others.as_ref()).and_then(|others| others.address_warning.current(&node)) {
             Arc::make_mut(&mut node).address_error = Some(warning);
         }
         Json(StatusResponse {
             node: &node,
-            recent: pages.recent.summary(),
-            outlook: pages.quorums.health(&node),
-            last_commit: pages.commits.last(&node),
+            recent: admin_state.recent.summary(),
+            outlook: admin_state.quorums.health(&node),
+            last_commit: admin_state.commits.last(&node),
         })
         .into_response()
     })
     .await
 }
 
-async fn links(State(pages): State<Arc<AdminState>>) -> Response {
-    let links = Vec::from_iter(pages.links().iter().map(crate::links::LinkStatus::from));
+async fn links(State(admin_state): State<Arc<AdminState>>) -> Response {
+    let links = Vec::from_iter(admin_state.links().iter().map(crate::links::LinkStatus::from));
     Json(serde_json::json!({ "links": links })).into_response()
 }
 
-async fn verdict(State(pages): State<Arc<AdminState>>) -> Response {
-    match pages.confirmed_verdict().await {
+async fn verdict(State(admin_state): State<Arc<AdminState>>) -> Response {
+    match admin_state.confirmed_verdict().await {
         Ok(verdict) => Json(verdict).into_response(),
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")).into_response(),
     }
 }
 
-async fn metrics(State(pages): State<Arc<AdminState>>, headers: HeaderMap) -> Response {
+async fn metrics(State(admin_state): State<Arc<AdminState>>, headers: HeaderMap) -> Response {
     let open = wants_openmetrics(&headers);
-    let verdict = pages.verdict().await.ok();
-    run_blocking(move || exposition(&pages.with_others(pages.gather(), verdict.as_ref()), open)).await
+    let verdict = admin_state.verdict().await.ok();
+    run_blocking(move || exposition(&admin_state.with_others(admin_state.gather(), verdict.as_ref()), open)).await
 }
 
 /// Serves the metrics together with their etcd names.
-async fn metrics_with_etcd_names(State(pages): State<Arc<AdminState>>, headers: HeaderMap) -> Response {
+async fn metrics_with_etcd_names(State(admin_state): State<Arc<AdminState>>, headers: HeaderMap) -> Response {
     let open = wants_openmetrics(&headers);
-    let verdict = pages.verdict().await.ok();
+    let verdict = admin_state.verdict().await.ok();
     let all = move || {
-        let own = pages.gather();
+        let own = admin_state.gather();
         // Only `default` gets etcd's names, because an etcd has a single keyspace.
         let renamed = etcd::with_etcd_names(&own);
-        let mut families = pages.with_others(own, verdict.as_ref());
+        let mut families = admin_state.with_others(own, verdict.as_ref());
         families.extend(renamed);
-        families.extend(etcd::versions(pages.etcd_version));
+        families.extend(etcd::versions(admin_state.etcd_version));
         exposition(&families, open)
     };
     run_blocking(all).await
@@ -281,8 +281,8 @@ fn exposition(families: &[MetricFamily], open: bool) -> Response {
     }
 }
 
-async fn version(State(pages): State<Arc<AdminState>>) -> Response {
-    let (etcd, synod) = (pages.etcd_version, env!("CARGO_PKG_VERSION"));
+async fn version(State(admin_state): State<Arc<AdminState>>) -> Response {
+    let (etcd, synod) = (admin_state.etcd_version, env!("CARGO_PKG_VERSION"));
     let mut versions = json!({ "etcdserver": etcd.to_string(), "etcdcluster": etcd.cluster(), "synod": synod });
     if let Some(storage) = etcd.storage() {
         versions["storage"] = storage.into();
@@ -290,15 +290,15 @@ async fn version(State(pages): State<Arc<AdminState>>) -> Response {
     Json(versions).into_response()
 }
 
-async fn livez(State(pages): State<Arc<AdminState>>, only: CheckNameParam, query: UrlQuery) -> Response {
-    ProbeRequest::new(only, query).respond(live_checks(&pages.requests.status()))
+async fn livez(State(admin_state): State<Arc<AdminState>>, only: CheckNameParam, query: UrlQuery) -> Response {
+    ProbeRequest::new(only, query).respond(live_checks(&admin_state.requests.status()))
 }
 
-async fn readyz(State(pages): State<Arc<AdminState>>, only: CheckNameParam, query: UrlQuery) -> Response {
-    let status = pages.requests.status();
+async fn readyz(State(admin_state): State<Arc<AdminState>>, only: CheckNameParam, query: UrlQuery) -> Response {
+    let status = admin_state.requests.status();
     let mut checks = live_checks(&status);
-    let others = pages.others.as_ref().map(|others| &others.directory as _);
-    checks.extend(ready_checks(&status, pages.ready_lag, others));
+    let others = admin_state.others.as_ref().map(|others| &others.directory as _);
+    checks.extend(ready_checks(&status, admin_state.ready_lag, others));
     ProbeRequest::new(only, query).respond(checks)
 }
 
@@ -307,8 +307,8 @@ struct HealthQuery {
     serializable: Option<String>,
 }
 
-async fn health(State(pages): State<Arc<AdminState>>, Query(query): Query<HealthQuery>) -> Response {
-    let status = pages.requests.status();
+async fn health(State(admin_state): State<Arc<AdminState>>, Query(query): Query<HealthQuery>) -> Response {
+    let status = admin_state.requests.status();
     let serializable = query.serializable.is_some_and(|value| value == "true");
     let mut errors = Vec::new();
     if !serializable {
@@ -414,8 +414,8 @@ mod tests {
             name: "c".to_owned(),
             ..NodeStatus::default()
         };
-        let pages = test_state(status);
-        let listener = listen::bind(pages.listen.http).expect("loopback has ports");
+        let admin_state = test_state(status);
+        let listener = listen::bind(admin_state.listen.http).expect("loopback has ports");
         let address = listener.local_addr().expect("it is bound");
         let (stop, stopped) = watch::channel(false);
         let catalogue = KeyspaceRouteSources {
@@ -426,7 +426,7 @@ mod tests {
             serving_check: None,
             has_backup_url: false,
         };
-        let server = tokio::spawn(serve(pages, catalogue, Router::new(), listener.into(), stopped));
+        let server = tokio::spawn(serve(admin_state, catalogue, Router::new(), listener.into(), stopped));
         for (path, code, part) in [
             ("/livez", "200", "ok"),
             ("/readyz?verbose", "200", "[+]caught_up ok"),

@@ -62,7 +62,7 @@ impl KeyspaceAdmin {
             SealOutcome::Unavailable(unsealed) => {
                 let warning = self.accept_unsealed(row, accept).ok_or(unsealed)?;
                 // Without a replica, the only hint is the revision that an earlier restore had to exceed.
-                let earlier = rollback::read_tombstone(&self.pages, name)
+                let earlier = rollback::read_tombstone(&self.default, name)
                     .await
                     .map_err(KeyspaceError::temporary)?;
                 let seen = self.log_of(row).map_or(0, |log| log.status().revision);
@@ -106,7 +106,7 @@ impl KeyspaceAdmin {
 
     /// Waits until a working keyspace could be undeleted.
     async fn wait_until_reversible(&self, row: &Keyspace, log: &RequestHandle) -> Result<(), KeyspaceError> {
-        let cluster = self.pages.requests.status();
+        let cluster = self.default.requests.status();
         let members = members_of(&cluster)?;
         let check = |status: &NodeStatus| {
             let known = self.catalogue.present.keyspaces().unwrap_or_default();
@@ -116,7 +116,7 @@ impl KeyspaceAdmin {
             })
         };
         let reversible = log.wait_for_status(|status| check(status).is_ok());
-        if timeout(self.pages.request_timeout, reversible).await.is_ok() {
+        if timeout(self.default.request_timeout, reversible).await.is_ok() {
             return Ok(());
         }
         check(&log.status()).map_err(|error| {
@@ -130,11 +130,11 @@ impl KeyspaceAdmin {
 
     /// Proposes `command` in `default`, or `older` while a member may not support it.
     async fn propose_deletion(&self, command: DeletionCommand, older: KeyspaceChange) -> Result<(), KeyspaceError> {
-        let default = &self.pages.requests;
+        let default = &self.default.requests;
         if rollback::check_versions(&default.status()).is_err() {
             return self.update_catalogue(older).await;
         }
-        let applied = default.propose(command.encode(), self.pages.request_timeout).await;
+        let applied = default.propose(command.encode(), self.default.request_timeout).await;
         applied
             .map_err(|failure| KeyspaceError::proposal_failed(DEFAULT, failure))?
             .result?;
@@ -153,13 +153,13 @@ impl KeyspaceAdmin {
         };
         if !accept.contains(&DeletionRisk::LostWrites) {
             // A replica that is behind may not know of a change.
-            if let Err(failure) = log.read_barrier(self.pages.request_timeout).await {
+            if let Err(failure) = log.read_barrier(self.default.request_timeout).await {
                 return on_failure(failure);
             }
             self.wait_until_reversible(row, &log).await?;
         }
         let seal = Command::Keyspace(KeyspaceChange::Seal { sealed: true }).encode();
-        let revision = match log.propose(seal.clone(), self.pages.request_timeout).await {
+        let revision = match log.propose(seal.clone(), self.default.request_timeout).await {
             Ok(applied) => applied.result.map(|_| applied.revision.0)?,
             Err(failure) => return on_failure(failure),
         };
@@ -186,7 +186,7 @@ impl KeyspaceAdmin {
         let cause = if accept.contains(&DeletionRisk::LostWrites) {
             format!("{name} could not be sealed")
         } else {
-            let region = lost_with_region(row, &self.pages.requests.status())?;
+            let region = lost_with_region(row, &self.default.requests.status())?;
             format!(
                 "{name} has no quorum without {region}; the risk of losing writes with that region was accepted with its quorum system"
             )
@@ -205,7 +205,7 @@ impl KeyspaceAdmin {
         let lock = lock.confirm().await.map_err(KeyspaceError::lock_lost)?;
         lock.hold_during(self.update_catalogue(KeyspaceChange::Undelete { number: row.number }))
             .await?;
-        let deadline = Instant::now() + self.pages.request_timeout * 2;
+        let deadline = Instant::now() + self.default.request_timeout * 2;
         loop {
             let opened = match self.log_of(row) {
                 Ok(log) => {
@@ -247,7 +247,7 @@ impl KeyspaceAdmin {
         };
         // A keyspace that an older version has deleted is purged as by that version, so that a downgrade stays possible.
         let older = KeyspaceChange::Purge { number };
-        match rollback::read_tombstone(&self.pages, name)
+        match rollback::read_tombstone(&self.default, name)
             .await
             .map_err(KeyspaceError::temporary)?
         {

@@ -75,10 +75,10 @@ impl KeyspaceAdmin {
     /// Ends the goal, if there is one. The quorum system stays as it is.
     async fn end_goal(&self, name: &str, dry_run: bool) -> Result<(), KeyspaceError> {
         let log = self.log_named(name)?;
-        let barrier = log.read_barrier(self.pages.request_timeout).await;
+        let barrier = log.read_barrier(self.default.request_timeout).await;
         let slot = barrier.map_err(|failure| KeyspaceError::request_failed(name, failure))?;
         let published = log.wait_for_status(|status| status.digest_slot >= slot.0);
-        if tokio::time::timeout(self.pages.request_timeout, published)
+        if tokio::time::timeout(self.default.request_timeout, published)
             .await
             .is_err()
         {

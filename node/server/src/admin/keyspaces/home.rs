@@ -67,10 +67,10 @@ impl KeyspaceAdmin {
                 .map(|()| None);
         }
         self.check_versions(&known)?;
-        if let Some(others) = &self.pages.others {
+        if let Some(others) = &self.default.others {
             others.check_new_name(&name).map_err(KeyspaceError::permanent)?;
         }
-        let status = self.pages.requests.status();
+        let status = self.default.requests.status();
         check_members(genesis.members(), members_of(&status)?)?;
         let rule = placement
             .map(|placement| self.initial_rule(&known, placement, &genesis))
@@ -157,7 +157,7 @@ impl KeyspaceAdmin {
         if *known != Keyspaces::default() {
             return Ok(());
         }
-        peer_versions::check(&self.pages.requests.status(), KEYSPACES_SINCE, "keyspaces")
+        peer_versions::check(&self.default.requests.status(), KEYSPACES_SINCE, "keyspaces")
             .map_err(KeyspaceError::temporary)
     }
 }

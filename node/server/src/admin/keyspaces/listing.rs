@@ -18,7 +18,7 @@ impl KeyspaceAdmin {
             .values()
             .filter(|row| row.deleted.is_none() && self.is_remote(row));
         let mut reported = self.remote_statuses(&elsewhere.collect::<Vec<_>>()).await;
-        let status = self.pages.requests.status();
+        let status = self.default.requests.status();
         let newest = status.newest().map(|newest| &newest.configuration);
         let default = KeyspaceStatus {
             name: DEFAULT.to_owned(),
@@ -42,7 +42,7 @@ impl KeyspaceAdmin {
     pub(crate) fn served_statuses(&self, names: &[String]) -> Vec<KeyspaceStatus> {
         let (known, cluster) = (
             self.cached_catalogue().unwrap_or_default(),
-            self.pages.requests.status().active_configurations().pop(),
+            self.default.requests.status().active_configurations().pop(),
         );
         let rows = names.iter().filter_map(|name| known.catalogue.get(name));
         let statuses = rows.map(|row| self.show(row, cluster.as_ref()));
@@ -85,12 +85,12 @@ impl KeyspaceAdmin {
             id: Some(row.id),
             own_client_ca: here.own_client_ca || is_listed,
             client_ca_missing: open.is_ok_and(|open| open.clients.lacks_client_ca()),
-            placement: placement_status(row, cluster, &self.pages.fenced_reports()),
+            placement: placement_status(row, cluster, &self.default.fenced_reports()),
             ..here
         };
         if let (Some(newest), Some(cluster), None) = (&newest, cluster, row.deleted) {
             let chooser = SystemChooser {
-                excluded_disks: self.pages.requests.status().excluded_disks.clone(),
+                excluded_disks: self.default.requests.status().excluded_disks.clone(),
                 ..status.map(|status| status.system_chooser()).unwrap_or_default()
             };
             add_pending_changes(&mut shown, row, newest, cluster, &chooser);

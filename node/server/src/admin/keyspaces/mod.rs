@@ -68,17 +68,17 @@ pub struct KeyspaceRouteSources {
 /// The state of the keyspace routes.
 pub(crate) struct KeyspaceAdmin {
     /// The admin state of `default`.
-    pages: Arc<AdminState>,
+    default: Arc<AdminState>,
     catalogue: KeyspaceRouteSources,
     remote: RemoteStatuses,
 }
 
 impl KeyspaceAdmin {
-    /// Creates the state of the routes. `pages` is the admin state of `default`.
-    pub(crate) fn new(pages: Arc<AdminState>, catalogue: KeyspaceRouteSources) -> Arc<KeyspaceAdmin> {
+    /// Creates the state of the routes.
+    pub(crate) fn new(default: Arc<AdminState>, catalogue: KeyspaceRouteSources) -> Arc<KeyspaceAdmin> {
         let remote = RemoteStatuses::default();
         Arc::new(KeyspaceAdmin {
-            pages,
+            default,
             catalogue,
             remote,
         })
@@ -183,7 +183,7 @@ impl KeyspaceAdmin {
 
     /// Makes changes of the cluster's members and of this keyspace wait, until the result is dropped.
     async fn lock_changes(&self, name: &str) -> Result<ChangeLock, KeyspaceError> {
-        let lock = self.pages.requests.lock_changes(name).await;
+        let lock = self.default.requests.lock_changes(name).await;
         lock.map_err(KeyspaceError::temporary)
     }
 
@@ -197,7 +197,7 @@ impl KeyspaceAdmin {
 
     /// Like [`KeyspaceAdmin::cached_catalogue`], but gives a state that is almost complete the time to catch up.
     async fn wait_for_catalogue(&self) -> Result<Arc<Keyspaces>, KeyspaceError> {
-        let requests = &self.pages.requests;
+        let requests = &self.default.requests;
         let is_decided =
             requests.wait_for_status(|status| self.catalogue.present.is_complete() || status.needs_snapshot());
         // After a timeout, there is no catalogue.
@@ -207,7 +207,7 @@ impl KeyspaceAdmin {
 
     /// Reads the catalogue linearizably, so that it includes every acknowledged change.
     async fn read_catalogue(&self) -> Result<Arc<Keyspaces>, KeyspaceError> {
-        let barrier = self.pages.requests.read_barrier(self.pages.request_timeout).await;
+        let barrier = self.default.requests.read_barrier(self.default.request_timeout).await;
         barrier.map_err(|failure| KeyspaceError::request_failed(DEFAULT, failure))?;
         self.cached_catalogue()
     }
@@ -229,7 +229,7 @@ impl KeyspaceAdmin {
     /// Returns the request handle of `default`, or of a keyspace that is not deleted.
     fn log_named(&self, name: &str) -> Result<RequestHandle, KeyspaceError> {
         if name == DEFAULT {
-            return Ok(self.pages.requests.clone());
+            return Ok(self.default.requests.clone());
         }
         let cached_catalogue = self.cached_catalogue()?;
         let row = catalogue_entry(&cached_catalogue, name)?;
@@ -243,7 +243,7 @@ impl KeyspaceAdmin {
     /// Checks the wire versions of a log's members. Also checks the cluster's members, because they eventually become
     /// members of every keyspace.
     fn check_all_versions(&self, log: &RequestHandle, since: u16, what: &str) -> Result<(), VersionError> {
-        let statuses = [log.status(), self.pages.requests.status()];
+        let statuses = [log.status(), self.default.requests.status()];
         statuses
             .iter()
             .try_for_each(|status| peer_versions::check(status, since, what))
@@ -252,7 +252,7 @@ impl KeyspaceAdmin {
     /// Proposes a change. The inner error is a rejection by the state machine.
     async fn propose(&self, log: &RequestHandle, change: KeyspaceChange) -> Result<Result<(), KvError>, RequestError> {
         let command = Command::Keyspace(change).encode();
-        let applied = log.propose(command, self.pages.request_timeout).await?;
+        let applied = log.propose(command, self.default.request_timeout).await?;
         Ok(applied.result.map(drop))
     }
 
@@ -264,14 +264,14 @@ impl KeyspaceAdmin {
 
     /// Proposes an encoded command to `log`, the log of the keyspace `name`.
     async fn write_payload(&self, name: &str, log: &RequestHandle, payload: Bytes) -> Result<(), KeyspaceError> {
-        let applied = log.propose(payload, self.pages.request_timeout).await;
+        let applied = log.propose(payload, self.default.request_timeout).await;
         let applied = applied.map_err(|failure| KeyspaceError::proposal_failed(name, failure))?;
         Ok(applied.result.map(drop)?)
     }
 
     /// Proposes a change to the catalogue.
     async fn update_catalogue(&self, change: KeyspaceChange) -> Result<(), KeyspaceError> {
-        self.write(DEFAULT, &self.pages.requests, change).await
+        self.write(DEFAULT, &self.default.requests, change).await
     }
 }
 

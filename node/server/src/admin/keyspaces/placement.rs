@@ -43,7 +43,7 @@ impl KeyspaceAdmin {
         let known = self.read_catalogue().await?;
         let row = catalogue_entry(&known, name)?;
         let log = self.log_named(name)?;
-        let (status, cluster_status) = (log.status(), self.pages.requests.status());
+        let (status, cluster_status) = (log.status(), self.default.requests.status());
         if status.restoring || status.take_over.is_some() {
             return Err(KeyspaceError::permanent(format!(
                 "{name} is being restored or migrated: let that finish, and repeat the command"
@@ -117,7 +117,7 @@ impl KeyspaceAdmin {
         placement: InitialPlacement,
         genesis: &Configuration,
     ) -> Result<Option<PlacementRule>, KeyspaceError> {
-        let regions = check_regions(&placement.regions, &newest_of(&self.pages.requests.status())?)?;
+        let regions = check_regions(&placement.regions, &newest_of(&self.default.requests.status())?)?;
         let rule = PlacementRule {
             backup: self.choose_backup(placement.backup, None, &regions)?,
             regions,
@@ -139,9 +139,9 @@ impl KeyspaceAdmin {
     /// Proposes a change of the catalogue, and returns the changed entry.
     pub(super) async fn change_placement(&self, command: &PlacementCommand) -> Result<Option<Keyspace>, KeyspaceError> {
         let applied = self
-            .pages
+            .default
             .requests
-            .propose(command.encode(), self.pages.request_timeout);
+            .propose(command.encode(), self.default.request_timeout);
         let applied = applied.await;
         match applied
             .map_err(|failure| KeyspaceError::proposal_failed(DEFAULT, failure))?
@@ -157,7 +157,7 @@ impl KeyspaceAdmin {
         if known.catalogue.values().any(|row| row.placement.is_some()) {
             return Ok(());
         }
-        peer_versions::check(&self.pages.requests.status(), PLACEMENT_SINCE, "placement by region")
+        peer_versions::check(&self.default.requests.status(), PLACEMENT_SINCE, "placement by region")
             .map_err(KeyspaceError::temporary)
     }
 

@@ -37,7 +37,7 @@ impl KeyspaceAdmin {
     /// client port. A member whose store is still too large raises its alarm again.
     async fn disarm_quota_alarms(&self, name: &str, log: &RequestHandle) -> Result<(), KeyspaceError> {
         let alarms = if name == DEFAULT {
-            self.pages.state.alarms()
+            self.default.state.alarms()
         } else {
             let open = self.catalogue.directory.open(name).map_err(KeyspaceError::temporary)?;
             open.admin_state.state.alarms()

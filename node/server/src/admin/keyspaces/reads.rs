@@ -20,7 +20,7 @@ impl KeyspaceAdmin {
         dry_run: bool,
     ) -> Result<(), KeyspaceError> {
         let log = self.log_named(name)?;
-        let longest = self.pages.request_timeout / TIMEOUT_DIVISOR;
+        let longest = self.default.request_timeout / TIMEOUT_DIVISOR;
         if write_within.is_some_and(|wait| wait > longest) {
             return Err(KeyspaceError::permanent(format!(
                 "writes would time out: --max-write-delay may be {}ms at most, a third of timing.request_timeout",

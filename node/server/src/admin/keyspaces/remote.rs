@@ -63,7 +63,7 @@ impl KeyspaceAdmin {
         let (Some(newest), Some(caller)) = (row.newest(), &self.catalogue.caller) else {
             return Vec::new();
         };
-        let status = self.pages.requests.status();
+        let status = self.default.requests.status();
         let voters = newest.members().iter().filter(|member| member.role.votes());
         let connected = voters.filter_map(|member| {
             let known = status.member(member.node.0).filter(|known| known.connected)?;
@@ -80,7 +80,7 @@ impl KeyspaceAdmin {
     fn status_sources(&self, row: &Keyspace) -> Vec<PeerAddress> {
         let mut sources = self.replicas(row);
         if let (Some(newest), Some(caller)) = (row.newest(), &self.catalogue.caller) {
-            let status = self.pages.requests.status();
+            let status = self.default.requests.status();
             let is_removed_voter = |member: &&Member| member.role.votes() && status.member(member.node.0).is_none();
             sources.extend(caller.peers(newest.members().iter().filter(is_removed_voter)));
         }
@@ -114,7 +114,7 @@ impl KeyspaceAdmin {
                     request: encoded,
                     caller: actor.name.clone(),
                     address: actor.address,
-                    token: token_check::describe(&self.pages.state, actor),
+                    token: token_check::describe(&self.default.state, actor),
                     incarnation: caller.incarnation,
                 };
                 caller.call(replica, calls::ForwardChange(change)).await
@@ -147,7 +147,7 @@ impl KeyspaceAdmin {
     }
 
     fn wire_version(&self, node: NodeId) -> Option<u16> {
-        self.pages.requests.status().member(node.0)?.wire_version
+        self.default.requests.status().member(node.0)?.wire_version
     }
 
     /// Executes a request of `actor` that the node `via` has forwarded. It is never forwarded again.

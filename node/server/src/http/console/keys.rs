@@ -26,12 +26,13 @@ pub(super) fn router() -> Router<Arc<AdminState>> {
     let refuse = async || (StatusCode::NOT_FOUND, "the console is read-only\n");
     let mut router = Router::new().route("/console/v3/{*call}", any(refuse));
     for call in ALLOWED_CALLS {
-        let pass =
-            async move |State(pages): State<Arc<AdminState>>,
-                        Extension(role): Extension<AdminRole>,
-                        Extension(audit): Extension<AuditEntry>,
-                        Query(place): Query<CallQuery>,
-                        request: Request| { forward(pages, role, &audit, place, call, request).await };
+        let pass = async move |State(admin_state): State<Arc<AdminState>>,
+                               Extension(role): Extension<AdminRole>,
+                               Extension(audit): Extension<AuditEntry>,
+                               Query(place): Query<CallQuery>,
+                               request: Request| {
+            forward(admin_state, role, &audit, place, call, request).await
+        };
         router = router.route(&format!("/console{call}"), any(pass));
     }
     router
@@ -48,7 +49,7 @@ struct CallQuery {
 /// Forwards a call to the JSON gateway of its keyspace. The admin token is removed first, because the API would take it
 /// for a user's token.
 async fn forward(
-    pages: Arc<AdminState>,
+    admin_state: Arc<AdminState>,
     role: AdminRole,
     audit: &AuditEntry,
     place: CallQuery,
@@ -57,9 +58,12 @@ async fn forward(
 ) -> Response {
     audit.keyspace(place.keyspace.as_deref().unwrap_or(DEFAULT));
     audit.target(call);
-    let other = place.keyspace.filter(|name| name != DEFAULT).zip(pages.others.as_ref());
+    let other = place
+        .keyspace
+        .filter(|name| name != DEFAULT)
+        .zip(admin_state.others.as_ref());
     let log = match other.map(|(name, others)| others.directory.open(&name)) {
-        None => pages.clone(),
+        None => admin_state.clone(),
         Some(Ok(open)) => open.admin_state,
         Some(Err(reason)) => return (StatusCode::NOT_FOUND, format!("{reason}\n")).into_response(),
     };

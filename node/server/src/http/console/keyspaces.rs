@@ -38,8 +38,12 @@ pub(super) struct KeyspaceRow {
 }
 
 /// Returns all keyspaces, `default` first, or nothing if `default` is the only one. This may be slow.
-pub(super) fn list(pages: &AdminState, verdict: Option<&Verdict>) -> Vec<KeyspaceRow> {
-    let others = pages.others.as_ref().map(|others| others.list()).unwrap_or_default();
+pub(super) fn list(admin_state: &AdminState, verdict: Option<&Verdict>) -> Vec<KeyspaceRow> {
+    let others = admin_state
+        .others
+        .as_ref()
+        .map(|others| others.list())
+        .unwrap_or_default();
     if others.is_empty() {
         return Vec::new();
     }
@@ -47,27 +51,27 @@ pub(super) fn list(pages: &AdminState, verdict: Option<&Verdict>) -> Vec<Keyspac
         Ok(open) => KeyspaceRow::of(&other.name, &open.admin_state, verdict),
         Err(reason) => KeyspaceRow::closed(other.name, reason.to_string(), other.is_member),
     });
-    std::iter::once(KeyspaceRow::of(DEFAULT, pages, verdict))
+    std::iter::once(KeyspaceRow::of(DEFAULT, admin_state, verdict))
         .chain(others)
         .collect()
 }
 
 impl KeyspaceRow {
-    fn of(name: &str, pages: &AdminState, verdict: Option<&Verdict>) -> KeyspaceRow {
-        let status = pages.requests.status();
+    fn of(name: &str, admin_state: &AdminState, verdict: Option<&Verdict>) -> KeyspaceRow {
+        let status = admin_state.requests.status();
         let leader = status.leader.and_then(|leader| status.member(leader));
         let live = ClusterStatus::from_statuses(vec![(name.to_owned(), (*status).clone())], Vec::new());
         let now = live
             .ok()
             .map(|live| Availability::new(&live, verdict.and_then(|verdict| verdict.only(name))));
-        let outlook = pages.quorums.health(&status);
+        let outlook = admin_state.quorums.health(&status);
         KeyspaceRow {
             name: name.to_owned(),
             home: status.home.clone(),
             leader: leader.map(|leader| leader.name.clone()),
             led_from: leader.map(|leader| leader.region.clone()),
             system: status.quorum_system.clone(),
-            writes_per_second: pages.recent.summary().writes_per_second,
+            writes_per_second: admin_state.recent.summary().writes_per_second,
             store_bytes: status.store_bytes,
             no_writes: now
                 .as_ref()

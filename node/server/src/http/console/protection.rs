@@ -18,17 +18,23 @@ pub(super) struct Protection {
 }
 
 /// Returns the protection of all keyspaces that this node serves, `default` first.
-pub(super) fn list(pages: &AdminState) -> Vec<Protection> {
-    let others = pages.others.as_ref().map(|others| others.list()).unwrap_or_default();
+pub(super) fn list(admin_state: &AdminState) -> Vec<Protection> {
+    let others = admin_state
+        .others
+        .as_ref()
+        .map(|others| others.list())
+        .unwrap_or_default();
     let others = others
         .into_iter()
         .filter_map(|other| Some(Protection::of(&other.name, &other.entry.ok()?.admin_state)));
-    std::iter::once(Protection::of(DEFAULT, pages)).chain(others).collect()
+    std::iter::once(Protection::of(DEFAULT, admin_state))
+        .chain(others)
+        .collect()
 }
 
 impl Protection {
-    fn of(keyspace: &str, pages: &AdminState) -> Protection {
-        let status = pages.requests.status();
+    fn of(keyspace: &str, admin_state: &AdminState) -> Protection {
+        let status = admin_state.requests.status();
         Protection {
             keyspace: keyspace.to_owned(),
             home: status.home.clone(),

@@ -20,8 +20,12 @@ pub(super) struct ReadLatencies {
 }
 
 /// Returns the predictions for all keyspaces that this node serves, `default` first.
-pub(super) fn list(pages: &AdminState, round_trips: &RoundTrips) -> Vec<ReadLatencies> {
-    let others = pages.others.as_ref().map(|others| others.list()).unwrap_or_default();
+pub(super) fn list(admin_state: &AdminState, round_trips: &RoundTrips) -> Vec<ReadLatencies> {
+    let others = admin_state
+        .others
+        .as_ref()
+        .map(|others| others.list())
+        .unwrap_or_default();
     let others = others.into_iter().filter_map(|other| {
         Some(ReadLatencies::of(
             &other.name,
@@ -29,14 +33,17 @@ pub(super) fn list(pages: &AdminState, round_trips: &RoundTrips) -> Vec<ReadLate
             round_trips,
         ))
     });
-    std::iter::once(ReadLatencies::of(DEFAULT, pages, round_trips))
+    std::iter::once(ReadLatencies::of(DEFAULT, admin_state, round_trips))
         .chain(others)
         .collect()
 }
 
 impl ReadLatencies {
-    fn of(keyspace: &str, pages: &AdminState, round_trips: &RoundTrips) -> ReadLatencies {
-        let (status, writes_per_second) = (pages.requests.status(), pages.recent.summary().writes_per_second);
+    fn of(keyspace: &str, admin_state: &AdminState, round_trips: &RoundTrips) -> ReadLatencies {
+        let (status, writes_per_second) = (
+            admin_state.requests.status(),
+            admin_state.recent.summary().writes_per_second,
+        );
         let planned = status.reads.planned(writes_per_second, None);
         ReadLatencies {
             keyspace: keyspace.to_owned(),

@@ -106,7 +106,7 @@ struct MemberSelfReport {
 /// The statuses of all reachable nodes. The responding node comes first.
 pub(super) struct ClusterSurvey {
     pub(super) live: ClusterStatus,
-    pages: Vec<PeerStatus>,
+    statuses: Vec<PeerStatus>,
     /// The statuses of the nodes that run, but are not connected to the responding one.
     disconnected: Option<Arc<Vec<PeerStatus>>>,
 }
@@ -119,17 +119,17 @@ pub(super) struct NoClusterError;
 impl ClusterSurvey {
     /// Collects the status of this node and of all reachable peers.
     pub(super) async fn collect(
-        pages: &Arc<AdminState>,
+        admin_state: &Arc<AdminState>,
         console: &ConsoleState,
     ) -> Result<ClusterSurvey, NoClusterError> {
-        let own = pages.requests.status();
-        let endpoint = pages.listen.http.to_string();
+        let own = admin_state.requests.status();
+        let endpoint = admin_state.listen.http.to_string();
         let others = console.peers.get(&own, endpoint.clone()).await;
         let disconnected = console.peers.get_disconnected(&own, endpoint.clone());
         let mut told = vec![PeerStatus {
             endpoint,
-            recent: pages.recent.summary(),
-            last_commit: pages.commits.last(&own),
+            recent: admin_state.recent.summary(),
+            last_commit: admin_state.commits.last(&own),
             status: NodeStatus::clone(&own),
         }];
         told.extend(others.iter().cloned());
@@ -137,7 +137,7 @@ impl ClusterSurvey {
         let live = ClusterStatus::from_statuses(statuses.collect(), Vec::new()).map_err(|_| NoClusterError)?;
         Ok(ClusterSurvey {
             live,
-            pages: told,
+            statuses: told,
             disconnected,
         })
     }
@@ -172,24 +172,28 @@ impl ClusterSurvey {
 
     /// Returns the planner's model of local reads, if they are enabled for `default`.
     pub(super) fn everywhere(&self) -> Option<LocalReadModel> {
-        let PeerStatus { status, recent, .. } = &self.pages[0];
+        let PeerStatus { status, recent, .. } = &self.statuses[0];
         let planned = status.reads.planned(recent.writes_per_second, None);
         status.reads.everywhere.then_some(planned)
     }
 
     /// Returns the leader, according to the nodes with the highest ballot.
     pub(super) fn leader(&self) -> Option<NodeId> {
-        let statuses = self.pages.iter().map(|page| &page.status);
+        let statuses = self.statuses.iter().map(|page| &page.status);
         let newest = statuses
             .filter(|status| status.leader.is_some())
             .max_by_key(|status| (status.ballot_round, status.leader == Some(status.node)));
         newest.and_then(|status| status.leader).map(NodeId)
     }
 
-    fn view(self, pages: &AdminState, mut verdict: Option<Verdict>) -> ClusterResponse {
+    fn view(self, admin_state: &AdminState, mut verdict: Option<Verdict>) -> ClusterResponse {
         let mut running = self.live.clone();
-        let is_new = |page: &&PeerStatus| self.pages.iter().all(|known| known.status.node != page.status.node);
-        let disconnected = self.disconnected.iter().flat_map(|pages| pages.iter()).filter(is_new);
+        let is_new = |page: &&PeerStatus| self.statuses.iter().all(|known| known.status.node != page.status.node);
+        let disconnected = self
+            .disconnected
+            .iter()
+            .flat_map(|statuses| statuses.iter())
+            .filter(is_new);
         (running.nodes).extend(disconnected.map(|page| (page.endpoint.clone(), page.status.clone())));
         if let Some(verdict) = &mut verdict {
             correct_verdict(&running, verdict);
@@ -197,7 +201,7 @@ impl ClusterSurvey {
             (verdict.recovery_advice).take_if(|advice| self.disconnected.is_none() && suggests_recovery(advice));
         }
         let now = Availability::evaluate(&self.live);
-        let own = &self.pages[0].status;
+        let own = &self.statuses[0].status;
         let regions = self.regions();
         let millis = |micros: Option<u64>| micros.map(|micros| micros as f64 / 1000.0);
         let round_trips = self.round_trips(&regions);
@@ -215,7 +219,7 @@ impl ClusterSurvey {
             abstains: now.abstention(member.node).map(|reason| reason.to_string()),
             on_leave: now.in_maintenance.contains(&member.node),
             page: self
-                .pages
+                .statuses
                 .iter()
                 .find(|page| page.status.node == member.node.0)
                 .map(own_status),
@@ -223,7 +227,7 @@ impl ClusterSurvey {
         ClusterResponse {
             cluster: own.cluster.clone(),
             node: own.node,
-            keyspaces: keyspaces::list(pages, verdict.as_ref()),
+            keyspaces: keyspaces::list(admin_state, verdict.as_ref()),
             verdict,
             connection_errors: describe_errors(&running),
             no_writes: now.write_blocker(),
@@ -237,7 +241,7 @@ impl ClusterSurvey {
             next_system: own.is_changing().then(|| self.live.newest().spec().to_string()),
             epoch: own.epoch,
             last_commit: self
-                .pages
+                .statuses
                 .iter()
                 .filter(|page| Some(NodeId(page.status.node)) == leader)
                 .find_map(|page| page.last_commit.clone()),
@@ -248,8 +252,8 @@ impl ClusterSurvey {
                 .collect(),
             regions,
             now: now.json(),
-            reads: reads::list(pages, &self.live.round_trips()),
-            protection: protection::list(pages),
+            reads: reads::list(admin_state, &self.live.round_trips()),
+            protection: protection::list(admin_state),
         }
     }
 }
@@ -276,16 +280,16 @@ fn own_status(page: &PeerStatus) -> MemberSelfReport {
 }
 
 pub(super) async fn cluster(
-    State(pages): State<Arc<AdminState>>,
+    State(admin_state): State<Arc<AdminState>>,
     Extension(console): Extension<Arc<ConsoleState>>,
 ) -> Response {
-    let (survey, verdict) = tokio::join!(ClusterSurvey::collect(&pages, &console), pages.verdict());
+    let (survey, verdict) = tokio::join!(ClusterSurvey::collect(&admin_state, &console), admin_state.verdict());
     let survey = match survey {
         Ok(survey) => survey,
         Err(reason) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     };
     // Computing the fault tolerance of a large quorum system is slow.
-    let asked = pages.clone();
+    let asked = admin_state.clone();
     let view = move || survey.view(&asked, verdict.ok());
     match console.compute.run(view).await {
         Ok(view) => Json(view).into_response(),

@@ -87,7 +87,7 @@ struct RegionLatency {
 }
 
 pub(super) async fn answer(
-    State(pages): State<Arc<AdminState>>,
+    State(admin_state): State<Arc<AdminState>>,
     Extension(console): Extension<Arc<ConsoleState>>,
     Json(question): Json<WhatIfRequest>,
 ) -> Response {
@@ -96,11 +96,11 @@ pub(super) async fn answer(
             format!("at most {MAX_SYSTEMS} systems can be compared, of at most {MAX_SYSTEM_BYTES} bytes each\n");
         return (StatusCode::BAD_REQUEST, reason).into_response();
     }
-    let survey = match ClusterSurvey::collect(&pages, &console).await {
+    let survey = match ClusterSurvey::collect(&admin_state, &console).await {
         Ok(survey) => survey,
         Err(reason) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     };
-    let observation = pages.observe().await.ok();
+    let observation = admin_state.observe().await.ok();
     let respond = move || {
         let verdict = observation.map(|mut observation| {
             observation.assumed_down = question.gone.iter().copied().map(NodeId).collect();
