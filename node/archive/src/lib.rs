@@ -15,7 +15,7 @@
 //! | `timeline` | what can be restored, computed from the names of objects |
 //! | `restore` | replays a history into a backup file, and verifies it |
 //!
-//! The node's uploader is in the crate `server`. `docs/reference/archive-format.md` specifies the format.
+//! The node's uploader is in the crate `archiver`. `docs/reference/archive-format.md` specifies the format.
 
 mod bucket;
 mod content;

@@ -3,6 +3,7 @@
 //! Nothing in this crate knows about the replicated log, peers or clients.
 
 pub mod audit;
+pub mod blocking_pool;
 pub mod clock;
 pub mod failure;
 pub mod format;

@@ -1,4 +1,4 @@
-//! The data that a log's driver shares with the archiver of continuous backup, which is in the crate `server`.
+//! The data that a log's driver shares with the archiver of continuous backup, which is in the crate `archiver`.
 //!
 //! Log entries have no time, so the driver records which slot was applied in each second, and under which placement. It
 //! also reads how much of the journal the archiver still needs, publishes the archiver's status, and answers followers'

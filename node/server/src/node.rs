@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use archiver::ArchiverRuntime;
 use base::clock::Clock;
 use base::failure::{FatalError, during};
 use engine::comparison::HashResources;
@@ -31,9 +32,7 @@ use crate::certificates::monitor::ExpiryMonitor;
 use crate::certificates::renewal::{self, CertificateContents};
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::KeyspaceDirectory;
-use crate::group::{
-    ArchiverRuntime, BackgroundPools, FrameRouter, Group, MAX_CONCURRENT_GOAL_CHANGES, NodeParts, disk,
-};
+use crate::group::{BackgroundPools, FrameRouter, Group, MAX_CONCURRENT_GOAL_CHANGES, NodeParts, disk};
 use crate::keyspaces::{KeyspaceRoster, KeyspaceSupervisor, ServingParts};
 use crate::listeners::{self, BoundPorts, ServiceBuilder};
 use crate::maintenance::MaintenanceManager;
@@ -124,7 +123,7 @@ impl Node {
             frame_router,
             pools: BackgroundPools::start()?,
             hashes: HashResources::default(),
-            archivers: ArchiverRuntime::start(&settings, CallClient::new(&settings, transport.clone()))?,
+            archivers: ArchiverRuntime::start(&settings, Arc::new(CallClient::new(&settings, transport.clone())))?,
             recovery,
             draining: drain_signals.begun.clone(),
             in_maintenance: in_maintenance.subscribe(),

@@ -7,11 +7,11 @@
 //! and are exchanged between different builds.
 
 pub(crate) mod announcements;
+mod archiver_client;
 mod client;
 mod fan_out;
 mod messages;
 pub(crate) mod recovery_messages;
-pub(crate) mod relay_messages;
 pub(crate) mod reports;
 #[cfg(test)]
 mod tests;
@@ -19,6 +19,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use archiver::{RelayRequest, RelayResponse};
 use control::change_lock::Announcement;
 use control::comparison::StateReport;
 use control::join::StartReport;
@@ -39,7 +40,6 @@ pub(crate) use messages::{
     TokenQuery,
 };
 use recovery_messages::{RecoveryCall, RecoveryReply};
-use relay_messages::{RelayRequest, RelayResponse};
 
 /// The timeout of a call that needs no shorter one. It exceeds the longest time that any node spends on a request.
 const MAX_TIMEOUT: Duration = Duration::from_secs(45);

@@ -14,9 +14,7 @@
 //! starts another run, as after a crash. The handles stay valid. Requests that arrive meanwhile wait, unfinished reads
 //! are repeated, and watches continue from the new state.
 
-mod archiver;
 mod auto_compaction;
-mod blocking_pool;
 mod canary;
 mod clock_difference;
 mod controller;
@@ -42,7 +40,6 @@ mod state;
 mod state_flusher;
 mod threads;
 
-pub use archiver::ArchiverRuntime;
 pub use controller::{DefaultLog, MAX_CONCURRENT_GOAL_CHANGES};
 pub use frame_router::FrameRouter;
 pub use handles::GroupHandles;

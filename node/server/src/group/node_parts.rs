@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use archiver::ArchiverRuntime;
 use base::clock::Clock;
 use engine::comparison::HashResources;
 use engine::driver::{NodePeers, UnmeasuredBytes};
@@ -12,7 +13,6 @@ use storage::memory::MemoryBudget;
 use tokio::sync::{Semaphore, watch};
 use transport::Transport;
 
-use super::archiver::ArchiverRuntime;
 use super::{BackgroundPools, DefaultLog, FrameRouter};
 use crate::recovery_state::RecoveryState;
 

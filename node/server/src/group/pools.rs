@@ -18,7 +18,7 @@ impl BackgroundPools {
     /// # Errors
     /// Returns [`FatalError`] if the OS cannot create a thread.
     pub fn start() -> Result<BackgroundPools, FatalError> {
-        tokio::spawn(super::blocking_pool::keep_alive());
+        tokio::spawn(base::blocking_pool::keep_alive());
         let start = |name| TaskPool::start(name).map_err(during("cannot start the background threads"));
         Ok(BackgroundPools {
             checks: start("checks")?,

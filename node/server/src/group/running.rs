@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use archiver::{ArchiverHandle, LogHandles};
 use base::failure::{FatalError, during};
 use base::task_pool::{TaskHandle, TaskPool};
 use engine::comparison::LogComparison;
@@ -21,7 +22,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, block_in_place};
 use tracing::{Instrument, warn};
 
-use super::archiver::ArchiverHandle;
 use super::log::{LogMetrics, OpenLog};
 use super::run::GroupRun;
 use super::threads::RunThreads;
@@ -125,9 +125,16 @@ impl Group {
             OpenWatches::default(),
             None,
         )?;
-        let archiver =
-            node.archivers
-                .start_archiver(&settings, &handles, &journal, registry, node.recovery.subscribe());
+
+        let archived = LogHandles {
+            requests: handles.requests.clone(),
+            state: handles.current_state.clone(),
+            journal: Arc::downgrade(&journal),
+            progress: handles.backup.clone(),
+            recovery: node.recovery.subscribe(),
+        };
+        let archiver = node.archivers.start_archiver(&settings, archived, registry);
+
         let scrub_metrics = ScrubMetrics::new(registry);
         let faults = scrub_metrics.faults.with_label_values(&["state"]);
         faults.inc_by(u64::from(was_damaged));

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::listen::LocalCas;
+use archiver::ArchiverRuntime;
 use control::serving::{MoveMember, ServingError, ServingReport, TenantCa, check_move};
 use quorum::{Configuration, Member, NodeId};
 use settings::Settings;
@@ -19,7 +20,7 @@ use tokio::time::timeout;
 
 use crate::calls::{self, Call, ServingQuery};
 use crate::cluster_logs::ClusterLogs;
-use crate::group::{ArchiverRuntime, NodeParts};
+use crate::group::NodeParts;
 pub(crate) use join_gate::JoinGate;
 
 /// How long a node may take to list a bucket for its report.

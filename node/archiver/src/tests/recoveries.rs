@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use archive::{History, RestoreError, Target};
 use storage::machine::RecoveryCommand;
 
-use super::super::chain::Chain;
-use super::super::error::ArchiverError;
-use super::super::mutant::{ACTIVE, ArchiverMutant};
 use super::cluster::{Cluster, restore};
 use super::scenarios::{CHECK_SECONDS, start, write_segments};
 use super::{KEEP, wait};
+use crate::chain::Chain;
+use crate::error::ArchiverError;
+use crate::mutant::{ACTIVE, ArchiverMutant};
 
 fn resume_with_loss(cluster: &Cluster) {
     let placements = BTreeMap::new();

@@ -5,11 +5,11 @@ use std::time::Duration;
 use archive::{History, RestoreError, Target};
 use engine::backup::{BackupProgress, REPORT_QUERY};
 
-use super::super::mutant::{ACTIVE, ArchiverMutant};
-use super::super::source::timestamp;
 use super::cluster::{Cluster, restore};
 use super::scenarios::{start, write_segments};
 use super::wait;
+use crate::mutant::{ACTIVE, ArchiverMutant};
+use crate::source::timestamp;
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_starts_from_a_snapshot_leaves_no_gap_even_during_an_outage() {

@@ -7,10 +7,10 @@ use paxos::Slot;
 use quorum::NodeId;
 use tokio::task::JoinSet;
 
-use super::super::clock_check::ClockSample;
-use super::super::mutant::{ArchiverMutant, mutated};
-use super::super::source::LogSource;
-use crate::calls::relay_messages::{PageRequest, PeerState, RelayRequest, RelayResponse};
+use crate::clock_check::ClockSample;
+use crate::mutant::{ArchiverMutant, mutated};
+use crate::relay::messages::{PageRequest, PeerState, RelayRequest, RelayResponse};
+use crate::source::LogSource;
 
 /// How often a call is sent if it gets no response.
 const ATTEMPTS: usize = 3;
@@ -18,15 +18,15 @@ const ATTEMPTS: usize = 3;
 const MAX_PAGE_BYTES: usize = 1 << 30;
 
 /// Entries from another replica's journal.
-pub(in super::super) struct RelayedPage {
-    pub(in super::super) segment: Segment,
+pub(crate) struct RelayedPage {
+    pub(crate) segment: Segment,
     /// H5: whether the clock that has dated them agrees with this node's.
-    pub(in super::super) has_reliable_times: bool,
+    pub(crate) has_reliable_times: bool,
 }
 
 impl LogSource {
     /// Returns the states of the other replicas, including removed ones. Later reads ask them for missing entries.
-    pub(in super::super) async fn discover_peers(&self) -> Vec<PeerState> {
+    pub(crate) async fn discover_peers(&self) -> Vec<PeerState> {
         let Some(id) = self.history_id().filter(|_| !mutated(ArchiverMutant::NothingRelayed)) else {
             return Vec::new();
         };
@@ -51,7 +51,7 @@ impl LogSource {
     }
 
     /// Reads some entries after `after`, but none after `to`, from the first discovered replica that has them.
-    pub(in super::super) async fn fetch_page(&self, after: Slot, to: Slot) -> Option<RelayedPage> {
+    pub(crate) async fn fetch_page(&self, after: Slot, to: Slot) -> Option<RelayedPage> {
         let peers = self.relay.0.lock().peers.clone();
         for (node, state) in peers {
             if state.trimmed <= after.0

@@ -1,10 +1,8 @@
 //! The archiver's interface to a replica of a log and to the node's clocks, which the seeded test simulates.
 
-use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use archive::Timestamp;
 use bytes::Bytes;
 use control::recovery::Participant;
 use engine::current_state::StateHandle;
@@ -20,16 +18,14 @@ use tokio::sync::{mpsc, watch};
 use super::base_snapshot::{self, ReaderMessage};
 use super::clock_check::ClockSample;
 use super::error::ArchiverError;
+use super::peer_client::{BoxFuture, PeerClient};
 use super::source::LogSource;
-use crate::calls::relay_messages::{RelayRequest, RelayResponse};
-use crate::calls::{self, CallClient};
+use crate::relay::messages::{RelayRequest, RelayResponse};
 
 /// The bytes that are read from the journal at a time.
 const PAGE_BYTES: usize = 256 << 10;
 /// The timeout of a query to the leader.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-
-pub(super) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// One node's replica of a log.
 pub(super) trait Replica: Send + Sync {
@@ -79,7 +75,7 @@ pub(super) struct NodeReplica {
     pub(super) state: Arc<StateHandle>,
     /// A weak reference, so that a slow archiver does not keep a stopped log open.
     pub(super) journal: Weak<Journal>,
-    pub(super) caller: CallClient,
+    pub(super) peers: Arc<dyn PeerClient>,
     pub(super) recovery: watch::Receiver<Participant>,
     pub(super) timeout: Duration,
 }
@@ -91,29 +87,15 @@ impl Replica for NodeReplica {
 
     // The archive must not stop for silent members, so their clocks are left out. The next check asks them again.
     fn read_member_clocks(&self) -> BoxFuture<'_, Vec<ClockSample>> {
-        let peers = self.caller.peers_serving::<calls::Clock>(&self.status());
-        Box::pin(async move {
-            let earliest = self.clocks().monotonic;
-            let mut responses = self.caller.gather(&peers, calls::Clock);
-            let mut samples = Vec::new();
-            while let Some((_, unix_millis)) = responses.next().await {
-                let time = Timestamp(unix_millis);
-                let latest = self.clocks().monotonic;
-                samples.push(ClockSample { time, earliest, latest });
-            }
-            samples
-        })
+        self.peers.read_clocks(&self.status())
     }
 
     fn relay_peers(&self) -> Vec<NodeId> {
-        let peers = self.caller.peers_serving::<calls::ArchiveRelay>(&self.status());
-        peers.iter().map(|peer| peer.node).collect()
+        self.peers.relay_peers(&self.status())
     }
 
     fn call_relay(&self, node: NodeId, request: RelayRequest) -> BoxFuture<'_, Option<RelayResponse>> {
-        let peers = self.caller.peers_serving::<calls::ArchiveRelay>(&self.status());
-        let peer = peers.into_iter().find(|peer| peer.node == node);
-        Box::pin(async move { self.caller.call(&peer?, calls::ArchiveRelay(request)).await.ok() })
+        self.peers.call_relay(&self.status(), node, request)
     }
 
     fn status(&self) -> Arc<NodeStatus> {

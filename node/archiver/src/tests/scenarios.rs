@@ -5,11 +5,11 @@ use std::time::Duration;
 use archive::{RestoreError, Target};
 use storage::machine::{RollbackCommand, RollbackStep};
 
-use super::super::mutant::{ACTIVE, ArchiverMutant};
-use super::super::source::timestamp;
 use super::cluster::Cluster;
 use super::store::{DIRECTORY_URL, FaultyStore, URL};
 use super::{KEEP, MONTH_SECONDS, wait};
+use crate::mutant::{ACTIVE, ArchiverMutant};
+use crate::source::timestamp;
 
 /// One check, and the rounds that act on it.
 pub(super) const CHECK_SECONDS: u64 = 25;

@@ -7,17 +7,15 @@ use paxos::Slot;
 use quorum::NodeId;
 use status::Role;
 
-use super::super::source::LogSource;
-use crate::calls::relay_messages::{
-    Demand, PageChunk, PageRequest, PeerState, PreviousEnd, RelayRequest, RelayResponse,
-};
+use crate::relay::messages::{Demand, PageChunk, PageRequest, PeerState, PreviousEnd, RelayRequest, RelayResponse};
+use crate::source::LogSource;
 
 /// The most bytes in one response, which may have 1 MiB after encoding.
 const CHUNK_BYTES: usize = 384 << 10;
 
 impl LogSource {
     /// Answers a call. That also works after the log has stopped, until its archiver has finished.
-    pub(in super::super) async fn serve_relay(&self, caller: NodeId, request: RelayRequest) -> RelayResponse {
+    pub(crate) async fn serve_relay(&self, caller: NodeId, request: RelayRequest) -> RelayResponse {
         let Some(id) = self.history_id().filter(|id| id.cluster_id == request.history) else {
             return RelayResponse::Unavailable;
         };

@@ -16,10 +16,10 @@ use tracing::info;
 
 use super::ages::{ObjectAges, ages_key, probe_key};
 use super::{DIRECTORIES, delete_all};
-use crate::group::archiver::default_log::backup_choice;
-use crate::group::archiver::destination::Destination;
-use crate::group::archiver::error::ArchiverError;
-use crate::group::archiver::source::LogSource;
+use crate::default_log::backup_choice;
+use crate::destination::Destination;
+use crate::error::ArchiverError;
+use crate::source::LogSource;
 
 /// The content of `purged.json`.
 #[derive(Serialize, Deserialize)]
@@ -30,7 +30,7 @@ struct PurgeRecord {
 
 /// Returns how many keyspaces this cluster has ever purged, or 0 if another log removes their archives from
 /// `destination`.
-pub(in crate::group::archiver) fn count(source: &LogSource, destination: &Destination) -> u64 {
+pub(crate) fn count(source: &LogSource, destination: &Destination) -> u64 {
     let Some(keyspaces) = source.default.catalogue() else {
         return 0;
     };
@@ -49,7 +49,7 @@ pub(in crate::group::archiver) fn count(source: &LogSource, destination: &Destin
 
 /// Records new purges, and removes the archives whose time is up. `own` is the history of `source`. Returns whether
 /// none remains.
-pub(in crate::group::archiver) async fn apply(
+pub(crate) async fn apply(
     source: &LogSource,
     destination: &Destination,
     own: &History,

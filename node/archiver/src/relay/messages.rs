@@ -5,7 +5,7 @@ use transport::frames::FrameScope;
 
 /// A call from one archiver to another of the same log. Nodes of different builds exchange it as JSON.
 #[derive(Copy, Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct RelayRequest {
+pub struct RelayRequest {
     pub(crate) log: u64,
     pub(crate) history: u64,
     /// Without a page, the request asks for a [`PeerState`].
@@ -14,7 +14,7 @@ pub(crate) struct RelayRequest {
 
 impl RelayRequest {
     /// Returns the detours that the call may take. Log entries pass only members of their log.
-    pub(crate) fn scope(&self) -> FrameScope {
+    pub fn scope(&self) -> FrameScope {
         self.page.map_or(FrameScope::Cluster, |_| FrameScope::Log(self.log))
     }
 }
@@ -28,17 +28,21 @@ pub(crate) struct PageRequest {
     pub(crate) offset: usize,
 }
 
+/// The response to a [`RelayRequest`].
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum RelayResponse {
+pub enum RelayResponse {
+    /// The response to a request without a page.
     State(PeerState),
+    /// The response to a request with a page.
     Chunk(PageChunk),
     /// The responder lacks the log or the entries, or the caller may not have them.
     Unavailable,
 }
 
+/// A part of an encoded segment.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct PageChunk {
+pub struct PageChunk {
     /// The file name of the segment.
     pub(crate) name: String,
     pub(crate) base64: String,
@@ -49,7 +53,7 @@ pub(crate) struct PageChunk {
 
 /// What a replica has, and what it needs.
 #[derive(Copy, Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct PeerState {
+pub struct PeerState {
     pub(crate) trimmed: u64,
     pub(crate) is_leader: bool,
     pub(crate) is_outside: bool,

@@ -21,10 +21,13 @@ const STORE_SAMPLE_LIFETIME: Duration = Duration::from_secs(600);
 
 /// A reading of a wall clock, and the period of this node's monotonic clock in which it was taken.
 #[derive(Copy, Clone, Debug)]
-pub(super) struct ClockSample {
-    pub(super) time: Timestamp,
-    pub(super) earliest: Duration,
-    pub(super) latest: Duration,
+pub struct ClockSample {
+    /// What the wall clock has shown.
+    pub time: Timestamp,
+    /// The start of the period.
+    pub earliest: Duration,
+    /// The end of the period.
+    pub latest: Duration,
 }
 
 impl ClockSample {

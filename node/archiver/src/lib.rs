@@ -19,6 +19,7 @@
 //! | `routing` | following the keyspace's placement to the cluster's bucket, to its own, or to none |
 //! | `destination` | the buckets, and the limits that logs share |
 //! | `source`, `replica` | what an archiver reads from its log |
+//! | `peer_client` | the calls to other nodes, which the crate `server` implements |
 //! | `default_log` | what it reads from `default` |
 //! | `task` | the archiver's loop, and a follower's part in it |
 //! | `upload` | the uploader's part: extending the archive |
@@ -46,6 +47,7 @@ mod encryption;
 mod error;
 mod handover;
 mod mutant;
+mod peer_client;
 mod position;
 mod relay;
 mod replica;
@@ -67,7 +69,10 @@ use std::time::Duration;
 
 use base::failure::{FatalError, during};
 use control::recovery::Participant;
+use engine::backup::BackupProgress;
+use engine::current_state::StateHandle;
 use engine::metrics::BackupMetrics;
+use engine::requests::RequestHandle;
 use parking_lot::Mutex;
 use prometheus::Registry;
 use quorum::NodeId;
@@ -79,15 +84,16 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::{Instrument, warn};
 
-use crate::calls::CallClient;
-use crate::calls::relay_messages::{RelayRequest, RelayResponse};
-use crate::group::GroupHandles;
 use default_log::DefaultLog;
 use destination::Destinations;
 use error::ArchiverError;
 use replica::NodeReplica;
 use source::{LazyMetrics, LogSource};
 use url_change::Backfill;
+
+pub use clock_check::ClockSample;
+pub use peer_client::{BoxFuture, PeerClient};
+pub use relay::messages::{PageChunk, PeerState, RelayRequest, RelayResponse};
 
 /// How long a stopping log may take to upload its last entries.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -97,13 +103,27 @@ const REMOVAL_FINISH_TIMEOUT: Duration = Duration::from_secs(20);
 /// The maximum number of threads for compression and for `file://` URLs.
 const MAX_BLOCKING_THREADS: usize = 16;
 
+/// The parts of a running log that its archiver uses.
+pub struct LogHandles {
+    /// Proposes commands, and reads the status.
+    pub requests: RequestHandle,
+    /// The state, from which base snapshots are read.
+    pub state: Arc<StateHandle>,
+    /// The journal, from which segments are read.
+    pub journal: Weak<Journal>,
+    /// What the archiver shares with the log's driver.
+    pub progress: Arc<BackupProgress>,
+    /// This node's knowledge of recoveries.
+    pub recovery: watch::Receiver<Participant>,
+}
+
 /// Runs the archivers of a node. They have their own runtime, so that checksums, TLS and a hanging file system never
 /// delay the threads that serve clients.
 pub struct ArchiverRuntime {
     /// `None` only while this value is dropped.
     runtime: Option<Runtime>,
     destinations: Arc<Destinations>,
-    caller: CallClient,
+    peers: Arc<dyn PeerClient>,
     /// Set when `default` starts, which it does before all other logs.
     default: OnceLock<Arc<DefaultLog>>,
     /// The logs whose archivers answer calls, by ID.
@@ -114,7 +134,7 @@ pub struct ArchiverRuntime {
 impl ArchiverRuntime {
     /// Starts the runtime, also without `backup.url`, because a keyspace may have a URL of its own. Makes no request to
     /// a bucket.
-    pub(crate) fn start(settings: &Settings, caller: CallClient) -> Result<Arc<ArchiverRuntime>, FatalError> {
+    pub fn start(settings: &Settings, peers: Arc<dyn PeerClient>) -> Result<Arc<ArchiverRuntime>, FatalError> {
         let destinations = Destinations::new(&settings.backup).map_err(during("backup.url is invalid"))?;
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
@@ -123,11 +143,11 @@ impl ArchiverRuntime {
             .thread_name("archiver")
             .build()
             .map_err(during("cannot start the archiver"))?;
-        runtime.spawn(super::blocking_pool::keep_alive());
+        runtime.spawn(base::blocking_pool::keep_alive());
         Ok(Arc::new(ArchiverRuntime {
             runtime: Some(runtime),
             destinations: Arc::new(destinations),
-            caller,
+            peers,
             default: OnceLock::new(),
             logs: Mutex::default(),
             is_shutting_down: watch::Sender::new(false),
@@ -135,12 +155,12 @@ impl ArchiverRuntime {
     }
 
     /// Limits the time that the archivers of replicas that have moved away may still take.
-    pub(crate) fn begin_shutdown(&self) {
+    pub fn begin_shutdown(&self) {
         self.is_shutting_down.send_replace(true);
     }
 
     /// Answers a call from the archiver of another replica.
-    pub(crate) async fn serve_relay(&self, caller: NodeId, request: RelayRequest) -> RelayResponse {
+    pub async fn serve_relay(&self, caller: NodeId, request: RelayRequest) -> RelayResponse {
         let source = self.logs.lock().get(&request.log).and_then(Weak::upgrade);
         match source {
             Some(source) => source.serve_relay(caller, request).await,
@@ -149,7 +169,7 @@ impl ArchiverRuntime {
     }
 
     /// Lists the bucket of a log with this choice, and returns the reason if that fails.
-    pub(crate) async fn find_access_error(&self, choice: &PlacementBackup) -> Option<String> {
+    pub async fn find_access_error(&self, choice: &PlacementBackup) -> Option<String> {
         let Some(destination) = self.destinations.find(choice) else {
             return (*choice == PlacementBackup::Cluster).then(|| "backup.url is not set".to_owned());
         };
@@ -159,32 +179,30 @@ impl ArchiverRuntime {
     }
 
     /// Starts the archiver of one log. It outlives replacements of the log's state.
-    pub(crate) fn start_archiver(
+    pub fn start_archiver(
         self: &Arc<Self>,
         settings: &Arc<Settings>,
-        handles: &GroupHandles,
-        journal: &Arc<Journal>,
+        log: LogHandles,
         registry: &Registry,
-        recovery: watch::Receiver<Participant>,
     ) -> Option<ArchiverHandle> {
         let replica = Arc::new(NodeReplica {
-            requests: handles.requests.clone(),
-            state: handles.current_state.clone(),
-            journal: Arc::downgrade(journal),
-            caller: self.caller.clone(),
-            recovery,
+            requests: log.requests,
+            state: log.state,
+            journal: log.journal,
+            peers: self.peers.clone(),
+            recovery: log.recovery,
             timeout: settings.timing.request_timeout,
         });
         if settings.keyspace.is_none() {
             self.default.get_or_init(|| Arc::new(DefaultLog::new(replica.clone())));
         }
-        let (registry, progress, url) = (registry.clone(), handles.backup.clone(), settings.backup.url.clone());
+        let (registry, progress, url) = (registry.clone(), log.progress.clone(), settings.backup.url.clone());
         let metrics: LazyMetrics = LazyLock::new(Box::new(move || BackupMetrics::new(&registry, &progress, url)));
         let source = LogSource {
             settings: settings.clone(),
             replica,
             metrics: Arc::new(metrics),
-            progress: handles.backup.clone(),
+            progress: log.progress,
             default: self.default.get()?.clone(),
             relay: Arc::default(),
         };
@@ -218,7 +236,7 @@ impl Drop for ArchiverRuntime {
 }
 
 /// The archiver of one log. Dropping the handle cancels it.
-pub(crate) struct ArchiverHandle {
+pub struct ArchiverHandle {
     source: Arc<LogSource>,
     stop: watch::Sender<bool>,
     task: JoinHandle<()>,
@@ -228,7 +246,7 @@ pub(crate) struct ArchiverHandle {
 
 impl ArchiverHandle {
     /// Uploads the last entries, so that a clean shutdown or the deletion of a keyspace loses none, and stops.
-    pub(crate) async fn finish(mut self) {
+    pub async fn finish(mut self) {
         self.stop.send_replace(true);
         let mut shutdown = self.runtime.is_shutting_down.subscribe();
         let is_only_restarting = *shutdown.borrow() && self.source.replica.status().may_stop.is_none();

@@ -8,11 +8,11 @@ use backup::encryption::decrypt;
 use base::random::Random;
 use object_store::path::Path;
 
-use super::super::mutant::{ACTIVE, ArchiverMutant};
-use super::super::source::timestamp;
 use super::cluster::Cluster;
 use super::store::{DIRECTORY_URL, FaultyStore, URL};
 use super::{KEEP, MONTH_SECONDS, wait};
+use crate::mutant::{ACTIVE, ArchiverMutant};
+use crate::source::timestamp;
 
 /// Seeds in which a damaged segment, and a damaged base, are older than the first intact base.
 const RARE_CASES: [u64; 2] = [15, 19];

@@ -8,11 +8,11 @@ use paxos::Slot;
 use storage::machine::{Command, Put};
 use tokio::time::timeout;
 
-use super::super::mutant::{ACTIVE, ArchiverMutant};
-use super::super::source::timestamp;
 use super::cluster::{Cluster, restore};
 use super::scenarios::{start, write_segments};
 use super::wait;
+use crate::mutant::{ACTIVE, ArchiverMutant};
+use crate::source::timestamp;
 
 /// Writes an entry that needs several responses.
 fn write_large_value(cluster: &Cluster) {

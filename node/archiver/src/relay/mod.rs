@@ -4,6 +4,7 @@
 //! only go to a member inside the placement, which uploads them with its own credentials and keys.
 
 mod client;
+pub(crate) mod messages;
 mod server;
 
 use parking_lot::Mutex;
@@ -11,7 +12,7 @@ use paxos::Slot;
 use quorum::NodeId;
 use storage::machine::PlacementBackup;
 
-use crate::calls::relay_messages::{Demand, PeerState, PreviousEnd};
+use messages::{Demand, PeerState, PreviousEnd};
 
 /// What an archiver publishes for its responses.
 #[derive(Clone)]

@@ -19,7 +19,7 @@ use super::mutant::{ArchiverMutant, mutated};
 use super::position::Position;
 use super::source::{LogSource, mark_of};
 use super::task::{Archiver, ArchiverRole};
-use crate::calls::relay_messages::{PeerState, PreviousEnd};
+use crate::relay::messages::{PeerState, PreviousEnd};
 
 /// How long the previous URL may delay the new archive. What is not uploaded by then is backfilled.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);

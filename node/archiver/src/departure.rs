@@ -12,7 +12,7 @@ use tracing::warn;
 use super::position::Position;
 use super::relay::PublishedState;
 use super::task::{Archiver, ArchiverRole, failure};
-use crate::calls::relay_messages::{Demand, PeerState, PreviousEnd};
+use crate::relay::messages::{Demand, PeerState, PreviousEnd};
 
 /// How long attempts may fail without any progress in between.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(20);

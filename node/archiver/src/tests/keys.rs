@@ -3,11 +3,11 @@
 use archive::Timeline;
 use backup::encryption::KeyPair;
 
-use super::super::mutant::{ACTIVE, ArchiverMutant};
 use super::cluster::Cluster;
 use super::scenarios::{start_with, write_segments};
 use super::store::URL;
 use super::wait;
+use crate::mutant::{ACTIVE, ArchiverMutant};
 
 /// Starts a cluster whose follower has a new key.
 async fn start_rollout(is_encrypted: bool) -> Cluster {

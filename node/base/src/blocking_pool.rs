@@ -9,7 +9,7 @@ use std::time::Duration;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Runs until its runtime shuts down.
-pub(super) async fn keep_alive() {
+pub async fn keep_alive() {
     while tokio::task::spawn_blocking(|| ()).await.is_ok() {
         tokio::time::sleep(KEEP_ALIVE_INTERVAL).await;
     }

@@ -26,18 +26,19 @@ use storage::tables::MemoryTables;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-use super::super::base_snapshot::{self, ReaderMessage};
-use super::super::clock_check::ClockSample;
-use super::super::default_log::DefaultLog;
-use super::super::destination::Destination;
-use super::super::error::ArchiverError;
-use super::super::replica::{BoxFuture, Replica};
-use super::super::source::{LazyMetrics, LogSource, timestamp};
-use super::super::task::Archiver;
-use super::super::url_change::Backfill;
 use super::store::FaultyStore;
 use super::{KEEP, TrueClock};
-use crate::calls::relay_messages::{RelayRequest, RelayResponse};
+use crate::base_snapshot::{self, ReaderMessage};
+use crate::clock_check::ClockSample;
+use crate::default_log::DefaultLog;
+use crate::destination::Destination;
+use crate::error::ArchiverError;
+use crate::peer_client::BoxFuture;
+use crate::relay::messages::{RelayRequest, RelayResponse};
+use crate::replica::Replica;
+use crate::source::{LazyMetrics, LogSource, timestamp};
+use crate::task::Archiver;
+use crate::url_change::Backfill;
 
 static KEY: LazyLock<KeyPair> = LazyLock::new(KeyPair::generate);
 

@@ -16,10 +16,10 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::group::archiver::error::ArchiverError;
-use crate::group::archiver::mutant::{ArchiverMutant, mutated};
-use crate::group::archiver::replica::Replica;
-use crate::group::archiver::source::timestamp;
+use crate::error::ArchiverError;
+use crate::mutant::{ArchiverMutant, mutated};
+use crate::replica::Replica;
+use crate::source::timestamp;
 
 /// Returns the key of the empty object that older builds write to read the store's clock.
 pub(super) fn probe_key(history: &History) -> String {
@@ -53,7 +53,7 @@ impl KnownAge {
 }
 
 /// What an archiver knows about the ages of bases and of records of purges.
-pub(in crate::group::archiver) struct ObjectAges {
+pub(crate) struct ObjectAges {
     replica: Arc<dyn Replica>,
     started: ClockReading,
     keep: Duration,
@@ -61,7 +61,7 @@ pub(in crate::group::archiver) struct ObjectAges {
 }
 
 impl ObjectAges {
-    pub(in crate::group::archiver) fn new(replica: Arc<dyn Replica>, keep: Duration) -> ObjectAges {
+    pub(crate) fn new(replica: Arc<dyn Replica>, keep: Duration) -> ObjectAges {
         ObjectAges {
             started: replica.clocks(),
             replica,
@@ -70,7 +70,7 @@ impl ObjectAges {
         }
     }
 
-    pub(in crate::group::archiver) fn record_write(&self, key: String) {
+    pub(crate) fn record_write(&self, key: String) {
         self.seen.lock().insert(key, KnownAge::new(Duration::ZERO, true));
     }
 
