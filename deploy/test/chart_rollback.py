@@ -6,23 +6,19 @@ token that is derived from the CA's key does not outlive that key.
 """
 
 import argparse
-import os
 import subprocess
 import sys
 from hashlib import sha256
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "operator/trial"))
-sys.path.insert(0, str(Path(__file__).resolve().parent / "kubernetes"))
-
-from harness import ROOT, UPGRADE, manual
-from kubernetes import Kubernetes, Store
-from last_release import released_deploy
+from rig.apiserver import ApiServer, standalone
+from rig.repository import ROOT, manual, released_deploy
 
 COMMIT_0_4_0, COMMIT_0_5_0 = "04ea1173", "63a90444"
 FIRST, SECOND, THIRD = (letter * 16 for letter in "abc")
 INSTALL = "helm -n synod install synod --create-namespace --set certificates=secret"
+UPGRADE = "helm -n synod upgrade synod deploy/chart --reuse-values"
 ROLLBACK = "helm -n synod rollback synod"
 UPGRADE_MANUAL = "docs/operating/rolling-upgrades.md"
 REPLACE = f"kubectl -n synod patch secret synod-operators -p 'stringData: {{token: {THIRD}}}'"
@@ -89,8 +85,8 @@ def rotation_steps(directory: Path) -> Steps:
     ]
 
 
-def run_steps(kubernetes: Kubernetes, steps: Steps) -> None:
-    environment = {"PATH": os.environ["PATH"], "HOME": str(kubernetes.directory), "KUBECONFIG": str(kubernetes.kubeconfig)}
+def run_steps(kubernetes: ApiServer, steps: Steps) -> None:
+    environment = kubernetes.kubectl_environment()
     for commands, wanted in steps:
         script = f"({commands}) >/dev/null; {READ}"
         found = subprocess.check_output(["bash", "-e", "-o", "pipefail", "-c", script], cwd=ROOT, env=environment, text=True)
@@ -103,17 +99,8 @@ def main() -> None:
     synod = parser.parse_args().synod
     with TemporaryDirectory(prefix="synod-rollback-") as directory:
         steps = CURRENT + steps_from_release(Path(directory)) + rotation_steps(Path(directory, "0.5.0"))
-        store = Store(Path(directory, "store"), synod)
-        processes = [store.process]
-        try:
-            kubernetes = Kubernetes(Path(directory, "kubernetes"), store)
-            processes += kubernetes.processes
-            kubernetes.wait()
+        with standalone(synod) as kubernetes:
             run_steps(kubernetes, steps)
-        finally:
-            for process in processes:
-                process.kill()
-                process.wait()
     print(f"chart rollback: {len(steps)} steps, 0 faults")
 
 

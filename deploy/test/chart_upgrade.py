@@ -20,8 +20,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from helm import CHART, Object, HelmError, template
-from last_release import released_deploy
+from helm import CHART, HelmError, Object, template
+from rig.repository import released_deploy
 
 NAMES = ["eu-west-1", "us-central1", "no"]
 POD_PATCH = {"spec": {"template": {"metadata": {"annotations": {"team": "db"}}, "spec": {"containers": [{"name": "side", "image": "side:1"}]}}}}

@@ -8,38 +8,26 @@ encrypted archive. The drills have the role backup. Only the addresses and the p
 """
 
 import argparse
-import json
 import os
 import re
+import signal
 import ssl
 import subprocess
 import sys
 import time
 import urllib.request
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from helm import CHART, template
+from rig.cluster import Synod, default_arguments
+from rig.gateway import call
 
 REGIONS = ["near", "near", "near", "far"]
 HOST = "127.0.65.1{}"
-PEERS, CLIENTS, HTTP = 24400, 24379, 24480
+CLIENTS, HTTP = 24379, 24480
 RISKS = [f"--accept-risk={risk}" for risk in ("one-disk", "one-zone", "one-region", "one-node-stops")]
 TIMEOUT_SECONDS = 120
-SETTINGS = """
-cluster = "drill"
-node = {node}
-data_dir = "data-{node}"
-system = "majority"
-listen = {{ peers = "{host}:{peers}", clients = "{host}:{clients}", http = "{host}:{http}" }}
-certificates = {{ authority = "certs/ca.pem", certificate = "certs/node-{node}.pem", key = "certs/node-{node}.key" }}
-http_tls = {{ cert_file = "certs/node-{node}.pem", key_file = "certs/node-{node}.key", trusted_ca_file = "certs/ca.pem" }}
-admin = {{ token_file = "token" }}
-storage = {{ reserve_bytes = "16MiB" }}
-backup = {{ url = "{url}/cluster", interval = "1s" }}
-"""
 ADMIN = {
     "ETCDCTL_CACERT": "certs/ca.pem", "ETCDCTL_CERT": "certs/client-drill.pem", "ETCDCTL_KEY": "certs/client-drill.key",
     "SYNOD_ADMIN_TOKEN_FILE": "token", "SYNOD_ENDPOINTS": f"{HOST.format(0)}:{HTTP}",
@@ -52,14 +40,40 @@ SECRETS = {
 }
 
 
-class Cluster:
-    """A cluster in the current directory."""
+class Cluster(Synod):
+    """A cluster whose directory becomes the current one."""
 
-    def __init__(self, synod: str, url: str) -> None:
-        self.synod, self.url = synod, url
+    stop_signal = signal.SIGKILL
+    has_admin_tls = True
+
+    def __init__(self, synod: str) -> None:
+        super().__init__(default_arguments(synod), members=len(REGIONS))
+        self.hosts, self.regions = [HOST.format(index) for index in range(self.members)], REGIONS
+        self.clients, self.pages = [CLIENTS] * self.members, [HTTP] * self.members
+        self.archives = f"file://{self.folder}"
+        self.overrides = [
+            "http_tls.trusted_ca_file=certs/ca.pem", "admin.token_file=token", "storage.reserve_bytes=16MiB",
+            f"backup.url={self.archives}/cluster", "backup.interval=1s",
+        ]
+
+        os.chdir(self.folder)
+        Path("token").write_text("a-word-that-is-long-enough\n")
+        for archive in ("cluster", "near", "far"):
+            Path(archive).mkdir()
+
+    def more(self, index: int) -> list[str]:
+        certificate = f"certs/node-{index + 1}"
+        return [f"--set=http_tls.cert_file={certificate}.pem", f"--set=http_tls.key_file={certificate}.key"]
+
+    def member_keys(self, index: int) -> str:
+        return f'zone = "z{index}"\n'
+
+    def ready(self) -> bool:
+        """`administer` waits for the nodes."""
+        return True
 
     def run(self, arguments: list[str], environment: dict[str, str]) -> subprocess.CompletedProcess[str]:
-        return subprocess.run([self.synod, *arguments], env=environment, capture_output=True, text=True, check=False)
+        return subprocess.run([self.arguments.synod, *arguments], env=environment, capture_output=True, text=True, check=False)
 
     def administer(self, *arguments: str) -> str:
         """Repeats a command until it succeeds."""
@@ -70,37 +84,17 @@ class Cluster:
             time.sleep(1)
         return done.stdout
 
-    @contextmanager
-    def running(self, environment: dict[str, str]) -> Iterator[None]:
-        certs = ("--dir=certs", "--cluster=drill")
-        self.administer("certs", "ca", *certs)
-        self.administer("certs", "client", *certs, "--name=drill")
-        Path("token").write_text("a-word-that-is-long-enough\n")
-        members = "".join(
-            f'[[member]]\nnode = {index + 1}\nname = "n{index}"\nregion = "{region}"\nzone = "z{index}"\naddress = "{HOST.format(index)}:{PEERS}"\n'
-            for index, region in enumerate(REGIONS)
-        )
-        with ExitStack() as stack:
-            for index, region in enumerate(REGIONS):
-                node, host = index + 1, HOST.format(index)
-                self.administer("certs", "node", *certs, f"--node={node}", f"--region={region}", f"--host={host}")
-                Path(f"{node}.toml").write_text(SETTINGS.format(node=node, host=host, peers=PEERS, clients=CLIENTS, http=HTTP, url=self.url) + members)
-                log = stack.enter_context(Path(f"{node}.log").open("w"))
-                command = [self.synod, "start", f"--settings={node}.toml", "--bootstrap"]
-                process = stack.enter_context(subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
-                stack.callback(process.kill)
-            yield
-
     def fill(self) -> None:
+        self.administer("certs", "client", "--dir=certs", "--cluster=compare", "--name=drill")
         for role in ("viewer", "backup", "maintainer", "admin"):
             Path(f"{role}.token").write_text(self.administer("token", "create", role, f"--role={role}"))
         for region in ("near", "far"):
-            self.administer("keyspace", "create", region, f"--home={region}", f"--regions={region}", f"--backup-url={self.url}/{region}", *RISKS)
+            self.administer("keyspace", "create", region, f"--home={region}", f"--regions={region}", f"--backup-url={self.archives}/{region}", *RISKS)
         for path, body in (
             ("kv/put", {"key": "a2V5", "value": "dmFsdWU="}), ("auth/user/add", {"name": "root", "password": "secret"}),
             ("auth/role/add", {"name": "root"}), ("auth/user/grant", {"user": "root", "role": "root"}), ("auth/enable", {}),
         ):
-            urllib.request.urlopen(f"http://{HOST.format(0)}:{CLIENTS}/v3/{path}", json.dumps(body).encode(), TIMEOUT_SECONDS).close()
+            call(self.url(0), path, body, timeout=TIMEOUT_SECONDS)
         self.administer("backup", "list")
 
     def drill(self, arguments: list[str], environment: dict[str, str]) -> tuple[int, dict[str, str]]:
@@ -143,11 +137,11 @@ def render(recipients: list[str]) -> tuple[list[str], dict[str, str]]:
 
 def faults(cluster: Cluster) -> Iterator[str]:
     keys = [cluster.administer("backup", "keygen", f"--out={name}").strip() for name in ("spare", "identity")]
-    job, variables = render(keys)
+    job, cluster.environment = render(keys)
     line = re.findall(r"^ExecStart=/usr/bin/synod (.*)", (CHART.parent / "systemd/synod-drill.service").read_text(), re.MULTILINE)[0]
     unit = line.replace("$DRILL_FLAGS", "").replace("/var/tmp", ".").split()
     far = ADMIN | {"SYNOD_ENDPOINTS": f"{HOST.format(3)}:{HTTP}", "SYNOD_ADMIN_TOKEN_FILE": "backup.token"}
-    with cluster.running(variables):
+    with cluster:
         cluster.fill()
         if cluster.drill(unit, far) != (1, {"default": "failed", "near": "skipped", "far": "failed"}) or drilled(3):
             yield "a drill without the private key does not fail"
@@ -166,11 +160,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--synod", required=True)
     synod = os.path.abspath(parser.parse_args().synod)
-    with TemporaryDirectory() as directory:
-        os.chdir(directory)
-        for archive in ("cluster", "near", "far"):
-            Path(archive).mkdir()
-        found = list(faults(Cluster(synod, f"file://{directory}")))
+    found = list(faults(Cluster(synod)))
     print(*found, f"restore drills: {len(found)} faults", sep="\n")
     return 1 if found else 0
 

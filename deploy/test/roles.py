@@ -16,7 +16,6 @@ import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from drill import ADMIN, HOST, HTTP, RISKS, TIMEOUT_SECONDS, Cluster
 from helm import CHART, Object, template
@@ -70,7 +69,7 @@ def operator_faults(cluster: Cluster) -> Iterator[str]:
         if (code := request(path)) != 200:
             yield f"GET {path} without a token: {code}"
     for role, wanted in (("viewer", 403), ("backup", 403), ("maintainer", 200)):
-        if (code := request("/v1/absence", role, {"node": "n1", "seconds": 5})) != wanted:
+        if (code := request("/v1/absence", role, {"node": "m2", "seconds": 5})) != wanted:
             yield f"a permit as {role}: {code}"
     for command in OPERATOR_COMMANDS:
         arguments = [*command, "--output=json", *ENDPOINTS]
@@ -84,14 +83,11 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--synod", required=True)
     synod = os.path.abspath(parser.parse_args().synod)
-    with TemporaryDirectory() as directory:
-        os.chdir(directory)
-        for archive in ("cluster", "near", "far"):
-            Path(archive).mkdir()
-        cluster = Cluster(synod, f"file://{directory}")
-        with cluster.running({"SYNOD_ADMIN_CLIENT_PORT_OPERATIONS": "false"}):
-            cluster.fill()
-            found = [*backup_faults(cluster), *operator_faults(cluster)]
+    cluster = Cluster(synod)
+    cluster.environment = {"SYNOD_ADMIN_CLIENT_PORT_OPERATIONS": "false"}
+    with cluster:
+        cluster.fill()
+        found = [*backup_faults(cluster), *operator_faults(cluster)]
     print(*found, f"roles: {len(found)} faults", sep="\n")
     return 1 if found else 0
 

@@ -28,7 +28,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import machines
-from last_release import released_deploy
+from rig.repository import released_deploy
 
 PACKAGE = machines.HERE.parent / "package" / "build"
 # The timeout of a case, in seconds. A node that cannot transfer leadership needs most of it to stop.

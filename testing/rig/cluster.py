@@ -4,7 +4,6 @@ Both run on loopback with their data on the same disk and fsync on, with their d
 """
 
 import argparse
-import json
 import os
 import shutil
 import signal
@@ -13,12 +12,13 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.error
-import urllib.request
-from collections.abc import Callable
-from types import TracebackType
+from collections.abc import Callable, Sequence
+from pathlib import Path
 from typing import Any, NoReturn, Self
 
+from rig import processes
+from rig.gateway import fetch as fetch
+from rig.polling import Poller
 from rig.ports import free_port as free_port
 
 MEMBERS = 3
@@ -48,15 +48,26 @@ def run_script(main: Callable[[], int]) -> NoReturn:
         sys.exit(130)
 
 
-def fetch(url: str, body: bytes | None = None, timeout: float = 2) -> Any:
-    with urllib.request.urlopen(url, body, timeout=timeout) as answer:
-        return json.load(answer)
+def require(holds: object, otherwise: str) -> None:
+    if not holds:
+        raise Failed(otherwise)
+
+
+def default_arguments(synod: str | Path) -> argparse.Namespace:
+    """Returns the arguments of a temporary cluster, for a script that has no options for them."""
+    return argparse.Namespace(synod=str(synod), dir=tempfile.gettempdir(), keep=False, system="majority", set=[])
 
 
 class Cluster:
     """Processes and their folder; leaving the `with` block stops and removes them."""
 
     name = ""
+    # SIGKILL saves the seconds that a graceful shutdown spends on leadership transfers.
+    stop_signal = signal.SIGTERM
+    # Whether the node certificates must also be valid for the admin port.
+    has_admin_tls = False
+    # The whole environment of the members, if not that of this process.
+    environment: dict[str, str] | None = None
 
     def __init__(self, arguments: argparse.Namespace, tls: bool = False, members: int = MEMBERS) -> None:
         self.arguments = arguments
@@ -74,24 +85,27 @@ class Cluster:
     def __enter__(self) -> Self:
         try:
             self.start()
-            deadline = time.monotonic() + START_SECONDS
-            while not self.ready():
-                for process in self.processes:
-                    if process.poll() is not None:
-                        raise Failed(f"{self.name}: a member ended with code {process.returncode}\n{self.logs()}")
-                if time.monotonic() > deadline:
-                    raise Failed(f"{self.name}: no leader within {START_SECONDS} s\n{self.logs()}")
-                time.sleep(0.1)
+            self.wait_until("all members are healthy", self.ready)
         except BaseException:
             self.stop()
             raise
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(self, *_: object) -> None:
         self.stop()
 
     def start(self) -> None:
         raise NotImplementedError
+
+    def failure(self, message: str) -> Failed:
+        return Failed(f"{self.name}: {message}\n{self.logs()}")
+
+    def wait_until(self, what: str, condition: Callable[[], object], seconds: float = START_SECONDS) -> None:
+        """Polls a condition, but fails as soon as a member exits."""
+        Poller(seconds, failure=self.failure, has_exited=self.has_exited)(what, condition)
+
+    def has_exited(self) -> bool:
+        return any(process.poll() is not None for process in self.processes)
 
     def ready(self) -> bool:
         return all(self.is_well(index) for index in range(len(self.pages)))
@@ -116,6 +130,9 @@ class Cluster:
         trust = ["--cacert", os.path.join(self.folder, "certs", "ca.pem")] if self.tls else []
         return ["--endpoints", ",".join(map(self.url, range(len(self.clients)))), *trust]
 
+    def admin_endpoints(self, scheme: str = "") -> str:
+        return ",".join(f"{scheme}{host}:{port}" for host, port in zip(self.hosts, self.pages, strict=True))
+
     def certificate(self, node: int) -> None:
         """Makes a node's certificate, and the authority before the first."""
 
@@ -124,7 +141,8 @@ class Cluster:
 
         if not os.path.exists(os.path.join(self.folder, "certs")):
             make("ca")
-        make("node", "--node", str(node), "--region", self.regions[node - 1], *(["--host", "127.0.0.1"] if self.tls else []))
+        host = ["--host", self.hosts[node - 1]] if self.tls or self.has_admin_tls else []
+        make("node", "--node", str(node), "--region", self.regions[node - 1], *host)
 
     def run_once(self, command: list[str]) -> None:
         done = subprocess.run(command, cwd=self.folder, capture_output=True, text=True, timeout=60)
@@ -133,14 +151,12 @@ class Cluster:
 
     def stop(self) -> None:
         for process in self.processes:
-            if process.poll() is None:
-                process.terminate()
+            process.send_signal(self.stop_signal)
         for process in self.processes:
             try:
                 process.wait(timeout=STOP_SECONDS)
             except subprocess.TimeoutExpired:
-                process.kill()
-                process.wait()
+                processes.kill(process)
         if not self.arguments.keep:
             shutil.rmtree(self.folder, ignore_errors=True)
 
@@ -148,8 +164,10 @@ class Cluster:
         self.processes.append(self.begin(command, len(self.processes)))
 
     def begin(self, command: list[str], index: int) -> subprocess.Popen[bytes]:
-        with open(os.path.join(self.folder, f"log-{index}"), "ab") as log:
-            return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.folder)
+        return processes.start(command, Path(self.folder, f"log-{index}"), self.environment)
+
+    def kill(self, *indexes: int) -> None:
+        processes.kill(*(self.processes[index] for index in indexes))
 
     def start_again(self, index: int) -> None:
         """Starts a member that was killed."""
@@ -162,11 +180,7 @@ class Cluster:
     def restart(self, index: int) -> None:
         """Starts a member that was killed, and waits until all are healthy again."""
         self.start_again(index)
-        deadline = time.monotonic() + START_SECONDS
-        while not self.ready():
-            if time.monotonic() > deadline:
-                raise Failed(f"{self.name}: a member did not come back\n{self.logs()}")
-            time.sleep(0.1)
+        Poller(START_SECONDS, failure=self.failure)("all members are healthy again", self.ready)
 
     def status(self, index: int) -> Any:
         """A member's status in etcd's format."""
@@ -182,9 +196,10 @@ class Cluster:
 
     def logs(self) -> str:
         text = ""
-        for index in range(len(self.processes)):
+        for index, process in enumerate(self.processes):
+            state = "running" if process.poll() is None else f"exit code {process.returncode}"
             with open(os.path.join(self.folder, f"log-{index}"), errors="replace") as log:
-                text += f"--- member {index + 1}\n" + "".join(log.readlines()[-10:])
+                text += f"--- member {index + 1}, {state}\n" + "".join(log.readlines()[-10:])
         return text
 
     def cpu_seconds(self) -> float:
@@ -250,10 +265,12 @@ class Synod(Cluster):
     """Nodes of Synod with their default settings."""
 
     name = "synod"
+    # Settings of all nodes, as KEY=VALUE.
+    overrides: Sequence[str] = ()
 
     def start(self) -> None:
-        self.clients = [free_port(socket.SOCK_STREAM) for _ in range(self.members)]
-        self.pages = [free_port(socket.SOCK_STREAM) for _ in range(self.members)]
+        self.clients = self.clients or [free_port() for _ in range(self.members)]
+        self.pages = self.pages or [free_port() for _ in range(self.members)]
         peers = [free_port(socket.SOCK_DGRAM) for _ in range(self.members)]
         tables = ""
         for index in range(self.members):
@@ -281,4 +298,4 @@ class Synod(Cluster):
         return ""
 
     def extra(self) -> list[str]:
-        return [part for setting in self.arguments.set for part in ("--set", setting)]
+        return [part for setting in (*self.overrides, *self.arguments.set) for part in ("--set", setting)]

@@ -4,7 +4,7 @@ import json
 import subprocess
 from typing import Any
 
-from rig.cluster import Cluster, Failed
+from rig.cluster import Cluster
 
 # Seconds for a whole run, with the writing of millions of keys before the measurement.
 PATIENCE = 900
@@ -25,6 +25,6 @@ def report(cluster: Cluster, process: subprocess.Popen[str]) -> dict[str, Any]:
     """Waits for the end of a run, and reads its result."""
     out, error = process.communicate(timeout=PATIENCE)
     if process.returncode != 0:
-        raise Failed(f"{cluster.name}: the generator failed: {error.strip()}{out}\n{cluster.logs()}")
+        raise cluster.failure(f"the generator failed: {error.strip()}{out}")
     run: dict[str, Any] = json.loads(out)
     return run

@@ -6,7 +6,6 @@ Each kind of row has its own cluster, so that large values of one row are not in
 import csv
 import json
 import os
-import signal
 import statistics
 import subprocess
 import time
@@ -154,8 +153,7 @@ class Rows:
             process = generate(self.synod, cluster, Work("", "put", 8), 8, "--series", series)
             time.sleep(3)
             victim = cluster.leader()
-            cluster.processes[victim].send_signal(signal.SIGKILL)
-            cluster.processes[victim].wait()
+            cluster.kill(victim)
             process.communicate(timeout=120)
             with open(series, newline="") as file:
                 gaps.append(max(float(row["longest_stall_ms"]) for row in csv.DictReader(file)))

@@ -48,16 +48,13 @@ class Archiving(Synod):
         self.cpu_per_put: list[float] = []
         # The CPU seconds of each thread of the archivers, which exit after ten idle seconds.
         self.archiver_threads: dict[str, float] = {}
-        self.settings = [f"backup.url=file://{self.folder}/archive"] if mode in ("file", "encrypted") else []
+        self.overrides = [f"backup.url=file://{self.folder}/archive"] if mode in ("file", "encrypted") else []
         if mode == "encrypted":
             keygen = [arguments.synod, "backup", "keygen", "--out", f"{self.folder}/backup.key"]
             recipient = subprocess.run(keygen, check=True, capture_output=True, text=True).stdout.strip()
-            self.settings.append(f"backup.recipients={recipient}")
+            self.overrides = [*self.overrides, f"backup.recipients={recipient}"]
         if mode in endpoints:
-            self.settings = ["backup.url=s3://backups/bench", f"backup.endpoint={endpoints[mode]}"]
-
-    def more(self, index: int) -> list[str]:
-        return [part for setting in self.settings for part in ("--set", setting)]
+            self.overrides = ["backup.url=s3://backups/bench", f"backup.endpoint={endpoints[mode]}"]
 
     def leader_status(self) -> Any:
         return fetch(f"http://127.0.0.1:{self.pages[self.leader()]}/v1/status")

@@ -37,6 +37,7 @@ from rig import generator
 from rig.cluster import Failed, fetch, free_port, run_script
 from rig.rows import median_and_range, number
 from simulated_disk import Counters, SimulatedDisk, compile_library
+import signal
 
 KEYS = 100_000
 WARM_UP_SECONDS = 1
@@ -61,6 +62,8 @@ class Case:
 class BusyKeyspaces(ManyKeyspaces):
     """Nodes on simulated disks, with a port for each keyspace."""
 
+    stop_signal = signal.SIGKILL
+
     def start(self) -> None:
         folder = Path(self.folder)
         library = compile_library(folder)
@@ -73,13 +76,7 @@ class BusyKeyspaces(ManyKeyspaces):
 
     def more(self, index: int) -> list[str]:
         listeners = ",".join(f"{name}=127.0.0.1:{port}" for name, port in self.ports[index].items())
-        return [*super().more(index), "--set", f"listen.keyspaces={listeners}"]
-
-    def stop(self) -> None:
-        # A graceful shutdown would transfer the leadership of every keyspace.
-        for process in self.processes:
-            process.kill()
-        super().stop()
+        return ["--set", f"listen.keyspaces={listeners}"]
 
     def leader_urls(self, count: int) -> list[str]:
         """Returns the address of each of the first keyspaces at its leader."""

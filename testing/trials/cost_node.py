@@ -65,15 +65,14 @@ class Window:
 class CountedNode(Synod):
     """A cluster of one member. Between members, the timers of QUIC would decide how many packets there are."""
 
+    overrides = SETTINGS
+
     def __init__(self, arguments: argparse.Namespace) -> None:
         super().__init__(arguments, members=1)
 
     @property
     def pid(self) -> int:
         return self.processes[0].pid
-
-    def more(self, index: int) -> list[str]:
-        return [part for setting in SETTINGS for part in ("--set", setting)]
 
     def begin(self, command: list[str], index: int) -> subprocess.Popen[bytes]:
         # On one CPU, a node has the same threads on every machine. With SCHED_BATCH, a thread is not preempted by

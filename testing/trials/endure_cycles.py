@@ -36,6 +36,7 @@ from statistics import mean
 from kube_client import Client, Watch, in_parallel, put_op
 from rig.cluster import Failed, Synod, free_port, run_script
 from rig.polling import Poller
+from options import add_cluster_options
 
 MAX_GROWTH = 0.10
 TIMEOUT_SECONDS = 120
@@ -72,30 +73,29 @@ Usage = dict[str, float]
 class CyclingCluster(Synod):
     """A cluster whose methods each cause one kind of event, and return to the same members and keyspaces."""
 
-    def more(self, index: int) -> list[str]:
-        return [part for setting in SETTINGS for part in ("--set", setting)]
+    overrides = SETTINGS
 
-    def wait_until(self, what: str, condition: Callable[[], object]) -> None:
+    def retry_until(self, what: str, condition: Callable[[], object]) -> None:
         """Polls `condition`, which may also raise an error while the cluster recovers from the previous event."""
         poll = Poller(
             TIMEOUT_SECONDS,
             retried=(OSError, Failed),
-            failure=lambda message: Failed(f"{message}\n{self.logs()}"),
+            failure=self.failure,
             has_exited=lambda: any(self.processes[index].poll() is not None for index in MEASURED),
         )
         poll(what, condition)
 
     def administer(self, *words: str, flag: str = "--endpoints") -> None:
         def run() -> bool:
-            self.run_once([self.arguments.synod, *words, flag, ",".join(f"127.0.0.1:{port}" for port in self.pages)])
+            self.run_once([self.arguments.synod, *words, flag, self.admin_endpoints()])
             return True
 
-        self.wait_until("a command succeeds", run)
+        self.retry_until("a command succeeds", run)
 
     def call(self, index: int, path: str, keyspace: str = "default", **fields: str) -> None:
         """Calls the JSON gateway of a node."""
         request = urllib.request.Request(f"{self.url(index)}/v3/{path}", json.dumps(fields).encode(), {"Host": f"{keyspace}.{DOMAIN}"})
-        self.wait_until(f"{keyspace} answers {path}", lambda: urllib.request.urlopen(request, timeout=TIMEOUT_SECONDS).read())
+        self.retry_until(f"{keyspace} answers {path}", lambda: urllib.request.urlopen(request, timeout=TIMEOUT_SECONDS).read())
 
     def flush(self, *indexes: int) -> None:
         self.call(0, "kv/put", key="a2V5")
@@ -142,7 +142,7 @@ class CyclingCluster(Synod):
             self.count_series(index)
         self.administer("keyspace", "delete", name)
         self.administer("keyspace", "purge", name)
-        self.wait_until(f"{name} is erased", lambda: not any(Path(self.folder).glob("d*/keyspaces/[0-9]*")))
+        self.retry_until(f"{name} is erased", lambda: not any(Path(self.folder).glob("d*/keyspaces/[0-9]*")))
 
     def add_and_remove_node(self, cycle: int) -> None:
         node = self.members + 1 + cycle
@@ -151,10 +151,10 @@ class CyclingCluster(Synod):
         self.certificate(node)
         self.administer("member", "add", name, "--node", str(node), "--region", self.regions[-1], "--address", address, "--out", f"{name}.join")
         settings = [
-            f"listen.peers={address}", *(f"listen.{port}=127.0.0.1:{free_port(socket.SOCK_STREAM)}" for port in ("clients", "http")),
+            f"listen.peers={address}", *(f"listen.{port}=127.0.0.1:{free_port()}" for port in ("clients", "http")),
             "certificates.ca_file=certs/ca.pem", f"certificates.cert_file=certs/node-{node}.pem", f"certificates.key_file=certs/node-{node}.key",
         ]
-        overrides = [f"--set={setting}" for setting in settings + SETTINGS]
+        overrides = [f"--set={setting}" for setting in settings]
         self.spawn([self.arguments.synod, "start", "--join", f"{name}.join", "--data-dir", name, *overrides, *self.extra()])
         self.administer("member", "promote", name)
         self.administer("member", "remove", name)
@@ -169,8 +169,7 @@ class CyclingCluster(Synod):
 
     def kill_leader(self) -> None:
         self.administer("move-leader", "--to", str(KILLED + 1), flag="--admin-endpoints")
-        self.processes[KILLED].kill()
-        self.processes[KILLED].wait()
+        self.kill(KILLED)
         self.call(0, "kv/put", key="a2V5")
         self.restart(KILLED)
 
@@ -179,7 +178,7 @@ class CyclingCluster(Synod):
             asyncio.run(asyncio.wait_for(self.run_clients(cycle), TIMEOUT_SECONDS))
             return True
 
-        self.wait_until("the clients succeed", run_clients)
+        self.retry_until("the clients succeed", run_clients)
         for _ in range(FLUSHES_PER_CYCLE):
             self.flush(0)
         self.create_and_purge_keyspace(cycle)
@@ -221,10 +220,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--synod", required=True, type=os.path.abspath, help="the binary")
     parser.add_argument("--cycles", type=int, default=10 * CYCLES_PER_MEAN, help="the number of measured cycles (%(default)s)")
-    parser.add_argument("--dir", default=".", help="the parent of the data directories (%(default)s)")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of all nodes; may be repeated")
-    parser.add_argument("--keep", action="store_true", help="keeps the data directories and logs")
-    parser.set_defaults(system="majority")
+    add_cluster_options(parser, any_system=False)
     arguments = parser.parse_args()
     if not 10 <= arguments.cycles <= 5000:
         parser.error("--cycles must be from 10 to 5000")

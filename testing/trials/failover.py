@@ -52,6 +52,7 @@ from options import among, executable
 from results import machine
 from rig import peer
 from rig.cluster import Failed, run_script
+from options import add_cluster_options
 
 SYSTEMS = ("weights", "majority", *ETCDS)
 MEDIAN, LONGEST, WINS = "median pause, s", "longest pause, s", "won by the client's node"
@@ -149,9 +150,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, default=5, help="rounds of the other trials that measure a pause [default: %(default)s]")
     parser.add_argument("--minutes", type=float, default=10, help="[default: %(default)g]")
     parser.add_argument("--jobs", type=int, default=1, help="clusters that run at the same time [default: %(default)s]")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of Synod's nodes")
-    parser.add_argument("--dir", default=".", help="where data directories are created")
-    parser.add_argument("--keep", action="store_true", help="keep data and logs")
+    add_cluster_options(parser, any_system=False)
     arguments = parser.parse_args()
     short = [name for name, trial in TRIALS.items() if not trial.is_long and (name != "throughput" or arguments.baseline)]
     names = arguments.trials or short

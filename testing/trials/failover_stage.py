@@ -1,21 +1,20 @@
 """The clusters and the client of the failover trials."""
 
 import argparse
-import asyncio
 import copy
-import itertools
 import os
 import secrets
-import threading
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Self
+from typing import Any
 
 from network import Line, Network
 from regions import REGIONS, VIRGINIA, Far, FarEtcd
 from rig.cluster import START_SECONDS, Etcd, Failed, Synod, fetch
+from rig.open_loop import OpenLoopWriter
 from rig.polling import Poller
+from rig.writer import longest_gap
 
 # The quorum systems by name. The members m1 and m2 are in Virginia.
 QUORUMS = {"weights": "weighted 4/4 of (m1=2, m2=2, m3, m4, m5)", "majority": "majority"}
@@ -28,8 +27,6 @@ WRITE_INTERVAL = 0.02
 WRITE_TIMEOUT = 10
 # A pause is measured until this many seconds after writes have resumed, because they may stall again.
 WATCH_SECONDS = 1
-PUT_BODY = '{"key":"aw==","value":"dg=="}'
-PUT = f"POST /v3/kv/put HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {len(PUT_BODY)}\r\n\r\n{PUT_BODY}"
 
 
 class DefaultEtcd(Far, Etcd):
@@ -91,55 +88,21 @@ def node_status(cluster: Far, member: int) -> Any:
 
 def administer(cluster: Far, *words: str) -> None:
     """Runs a command of Synod on the admin ports."""
-    endpoints = ",".join(f"{host}:{port}" for host, port in zip(cluster.hosts, cluster.pages, strict=True))
-    cluster.run_once([cluster.arguments.synod, *words, "--endpoints", endpoints, "--token-file", TOKEN_FILE])
+    cluster.run_once([cluster.arguments.synod, *words, "--endpoints", cluster.admin_endpoints(), "--token-file", TOKEN_FILE])
 
 
-class Writer:
-    """A client of one member. It starts a write every 20 ms without waiting for earlier ones, so a lost write hides no recovery."""
+class Writer(OpenLoopWriter):
+    """A client of one member that starts a write every 20 ms."""
 
     def __init__(self, cluster: Far, member: int) -> None:
-        self.address = cluster.hosts[member], cluster.clients[member]
-        # When each acknowledged write began and ended, in the order of their ends.
-        self.writes: list[tuple[float, float]] = []
-        self.stopping = False
-        self.thread = threading.Thread(target=lambda: asyncio.run(self.run()), daemon=True)
+        super().__init__((cluster.hosts[member], cluster.clients[member]), "k", WRITE_INTERVAL, WRITE_TIMEOUT)
 
-    def __enter__(self) -> Self:
-        self.thread.start()
-        wait_until("the first writes are acknowledged", lambda: len(self.writes) >= 10)
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.stopping = True
-        self.thread.join()
-
-    async def run(self) -> None:
-        pending: set[asyncio.Task[None]] = set()
-        while not self.stopping:
-            task = asyncio.create_task(self.write())
-            pending.add(task)
-            task.add_done_callback(pending.discard)
-            await asyncio.sleep(WRITE_INTERVAL)
-
-    async def write(self) -> None:
-        begun = time.monotonic()
-        try:
-            async with asyncio.timeout(WRITE_TIMEOUT):
-                reader, writer = await asyncio.open_connection(*self.address)
-                try:
-                    writer.write(PUT.encode())
-                    if (await reader.read())[9:12] == b"200":
-                        self.writes.append((begun, time.monotonic()))
-                finally:
-                    writer.close()
-        except OSError:
-            # The write was refused or timed out, which shows as a pause.
-            pass
+    def start(self) -> None:
+        super().start()
+        wait_until("the first writes are acknowledged", lambda: len(self.writes.times) >= 10)
 
     def pause_after(self, fault: float) -> float:
         """Waits until writes have resumed after a fault at that time, and returns the longest time without an acknowledgement."""
-        wait_until("writes resume", lambda: self.writes[-1][0] > fault + WRITE_INTERVAL)
+        wait_until("writes resume", lambda: self.writes.times[-1][0] > fault + WRITE_INTERVAL)
         time.sleep(WATCH_SECONDS)
-        ends = [end for _, end in self.writes] + [time.monotonic()]
-        return max(later - earlier for earlier, later in itertools.pairwise(ends) if later > fault)
+        return longest_gap([*(end for _, end in self.writes.times), time.monotonic()], fault)

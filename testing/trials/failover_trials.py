@@ -31,11 +31,6 @@ def neighbour(cluster: Far, leader: int) -> int:
     return next(index for index in cluster.members_in(VIRGINIA) if index != leader)
 
 
-def kill(cluster: Far, member: int) -> None:
-    cluster.processes[member].kill()
-    cluster.processes[member].wait()
-
-
 @contextmanager
 def background_load(cluster: Far, member: int, rate: int) -> Iterator[None]:
     """Clients of a member that put at this rate, if it is not 0."""
@@ -175,7 +170,7 @@ def slowed(arguments: argparse.Namespace, system: str, slow_down: Callable[[subp
                 time.sleep(0.05)
             replaced = time.monotonic()
             time.sleep(2)
-            latencies = [end - start for start, end in writer.writes if end > replaced + 1] or [float("inf")]
+            latencies = [end - start for start, end in writer.writes.times if end > replaced + 1] or [float("inf")]
     return {
         "new leader after, s": float("inf") if successor in (leader, None) else replaced - begun,
         "won by the client's node": successor == member,
@@ -226,10 +221,10 @@ def region_then_leader(arguments: argparse.Namespace, system: str) -> Figures:
         with Writer(cluster, member) as writer:
             begun = time.monotonic()
             for index in cluster.members_in(IRELAND):
-                kill(cluster, index)
+                cluster.kill(index)
             first = writer.pause_after(begun)
             time.sleep(max(0, begun + 10 - time.monotonic()))
-            kill(cluster, leader)
+            cluster.kill(leader)
             writer.pause_after(time.monotonic())
             return {"pause at Ireland's loss, s": first, "longest pause, s": writer.pause_after(begun)}
 

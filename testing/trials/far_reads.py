@@ -20,13 +20,15 @@ import time
 
 import network
 from failover_stage import CLEAN
-from link_clients import REQUEST_INTERVAL, Client, repeat
-from link_trials import kill_all
+from link_clients import REQUEST_INTERVAL, Client
+import signal
 from options import among, require_executable
 from regions import REGIONS, Far, FarEtcd, FarSynod
 from results import machine
 from rig import peer
 from rig.cluster import Failed, run_script
+from rig.open_loop import repeat
+from options import add_cluster_options
 
 LAYOUTS = ("1+1+1", "2+2+1", "3+3+3")
 SYSTEMS = ("synod", "etcd")
@@ -95,7 +97,7 @@ def run(arguments: argparse.Namespace) -> int:
                 with network.Network(tuple(regions), CLEAN) as links, (FarEtcd if system == "etcd" else FarSynod)(own, links) as cluster:
                     if not report(arguments, cluster, regions, f"{layout} | {system}") and system == "synod":
                         raise Failed("reads are slower than writes")
-                    kill_all(cluster)
+                    cluster.stop_signal = signal.SIGKILL
             except Failed as error:
                 print(f"far_reads: {layout}, {system}: {error}", file=sys.stderr)
                 status = 1
@@ -110,10 +112,7 @@ def main() -> int:
     parser.add_argument("--systems", type=among(*SYSTEMS), default=list(SYSTEMS), help=f"[default: {','.join(SYSTEMS)}]")
     parser.add_argument("--layouts", type=among(*LAYOUTS), default=list(LAYOUTS), help=f"[default: {','.join(LAYOUTS)}]")
     parser.add_argument("--duration", type=int, default=2, help="seconds for each figure [default: %(default)s]")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of Synod's nodes")
-    parser.add_argument("--dir", default=".", help="where data directories are created")
-    parser.add_argument("--keep", action="store_true", help="keep data and logs")
-    parser.set_defaults(system="majority")
+    add_cluster_options(parser, any_system=False)
     arguments = parser.parse_args()
     if arguments.duration <= 0:
         parser.error("--duration must be above 0")

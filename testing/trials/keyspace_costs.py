@@ -18,12 +18,11 @@ import subprocess
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable
+from functools import partial
 from statistics import mean, median
 
 from options import add_cluster_options, executable
 from rig.cluster import TICKS, Failed, Synod, fetch, run_script
-from rig.polling import Poller
 
 TIMEOUT_SECONDS = 300
 # The nodes get this long to finish the work of a creation or restart, before they count as idle.
@@ -42,12 +41,11 @@ COLUMNS = [
 class ManyKeyspaces(Synod):
     """Nodes with keyspaces that no client uses."""
 
+    overrides = SETTINGS
+
     def __init__(self, arguments: argparse.Namespace) -> None:
         super().__init__(arguments, members=arguments.members)
         self.count = 0
-
-    def more(self, index: int) -> list[str]:
-        return [part for setting in SETTINGS for part in ("--set", setting)]
 
     def admin_url(self, index: int, path: str) -> str:
         return f"http://{self.hosts[index]}:{self.pages[index]}{path}"
@@ -58,14 +56,6 @@ class ManyKeyspaces(Synod):
                 return True
         except OSError:
             return False
-
-    def wait_until(self, what: str, condition: Callable[[], bool]) -> None:
-        poll = Poller(
-            TIMEOUT_SECONDS,
-            failure=lambda message: Failed(f"{message}\n{self.logs()}"),
-            has_exited=lambda: any(process.poll() is not None for process in self.processes),
-        )
-        poll(what, condition)
 
     def grow(self, total: int) -> None:
         """Creates keyspaces until there are `total`, with each region in turn as the home region."""
@@ -83,14 +73,16 @@ class ManyKeyspaces(Synod):
                 self.wait_for_keyspace(name)
 
     def wait_for_keyspace(self, name: str) -> None:
-        self.wait_until(f"{name} is ready", lambda: all(self.is_ready(index, f"/keyspaces/{name}") for index in range(self.members)))
+        for index in range(self.members):
+            self.wait_until(f"{name} is ready", partial(self.is_ready, index, f"/keyspaces/{name}"), TIMEOUT_SECONDS)
 
     def serves_all(self, index: int) -> bool:
         keyspaces = fetch(self.admin_url(index, "/v1/keyspaces"), timeout=TIMEOUT_SECONDS)
         return len(keyspaces) == self.count + 1 and all(keyspace["leader"] and not keyspace.get("unserved") for keyspace in keyspaces)
 
     def wait_until_idle(self) -> None:
-        self.wait_until("every node serves every keyspace", lambda: all(map(self.serves_all, range(self.members))))
+        nodes = range(self.members)
+        self.wait_until("every node serves every keyspace", lambda: all(map(self.serves_all, nodes)), TIMEOUT_SECONDS)
         time.sleep(REST_SECONDS)
 
     def count_entries(self, directory: str) -> float:
@@ -106,12 +98,9 @@ class ManyKeyspaces(Synod):
     def measure_restart(self) -> float:
         """Kills and restarts the last node. Returns its CPU seconds until it is ready."""
         index = self.members - 1
-        killed = self.processes[index]
-        killed.kill()
-        killed.wait()
-        assert isinstance(killed.args, list)
-        self.processes[index] = self.begin([word for word in killed.args if word != "--bootstrap"], index)
-        self.wait_until("the restarted node is ready", lambda: self.is_ready(index))
+        self.kill(index)
+        self.start_again(index)
+        self.wait_until("the restarted node is ready", lambda: self.is_ready(index), TIMEOUT_SECONDS)
         with open(f"/proc/{self.processes[index].pid}/stat") as stat:
             fields = stat.read().rsplit(")", 1)[1].split()
         return (int(fields[11]) + int(fields[12])) / TICKS

@@ -17,7 +17,6 @@ Exit codes: 0 measured; 1 a cluster did not start or the generator failed; 2 wro
 import argparse
 import os
 import signal
-import socket
 import statistics
 import subprocess
 import time
@@ -27,6 +26,7 @@ from typing import Any
 
 from rig import generator, peer
 from rig.cluster import Cluster, Etcd, Failed, Synod, fetch, free_port, run_script
+from options import add_cluster_options
 
 PARTS = ["idle", "neighbour", "small", "disk", "death"]
 
@@ -55,13 +55,12 @@ class Keyspaces(Synod):
     def __init__(self, arguments: argparse.Namespace, members: int, with_port: int, settings: list[str] | None = None) -> None:
         super().__init__(arguments, members=members)
         self.names: list[str] = []
-        self.settings = settings or []
-        self.ports = [[free_port(socket.SOCK_STREAM) for _ in range(with_port)] for _ in range(members)]
+        self.overrides = settings or []
+        self.ports = [[free_port() for _ in range(with_port)] for _ in range(members)]
 
     def more(self, index: int) -> list[str]:
         named = ",".join(f"k{number}=127.0.0.1:{port}" for number, port in enumerate(self.ports[index]))
-        settings = [f"listen.keyspaces={named}", *self.settings]
-        return [part for setting in settings for part in ("--set", setting)]
+        return ["--set", f"listen.keyspaces={named}"]
 
     def create(self, count: int, home: str | None = None) -> None:
         """Creates so many more, at home in this region or in each in turn."""
@@ -216,10 +215,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--quiet", nargs="+", choices=list(QUIET), default=list(QUIET), help="quiet workloads for `neighbour`")
     parser.add_argument("--rounds", type=int, default=3, help="rounds for `neighbour`")
     parser.add_argument("--duration", type=int, default=8, help="seconds of each measurement")
-    parser.add_argument("--system", default="majority", help="the quorum system")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the nodes")
-    parser.add_argument("--dir", default=".", help="where data folders are made: choose the disk to measure")
-    parser.add_argument("--keep", action="store_true", help="keep data and logs")
+    add_cluster_options(parser)
     arguments = parser.parse_args()
     arguments.synod = os.path.abspath(arguments.synod)
     arguments.parts = arguments.only.split(",")

@@ -34,6 +34,7 @@ from kube_stores import BASELINE, ETCD, SYNOD, Setup, start_store
 from options import executable
 from rig import peer
 from rig.cluster import Failed, run_script
+from options import add_cluster_options
 
 
 @dataclass(frozen=True)
@@ -120,10 +121,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--json", metavar="FILE", help="appends every measurement to this file, with the CPU time of all threads")
     parser.add_argument("--perf", metavar="REGEX", help="profiles Synod in the matching phases, into PHASE.perf in the current directory")
     parser.add_argument("--perf-options", default="-F 199 --call-graph dwarf,16384", help="for perf record [default: %(default)s]")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of Synod's nodes")
-    parser.add_argument("--dir", default=".", help="where data directories are created: choose the disk to measure")
-    parser.add_argument("--keep", action="store_true", help="keep data and logs")
-    parser.set_defaults(system="majority")
+    add_cluster_options(parser, any_system=False)
     arguments = parser.parse_args()
     arguments.stores = arguments.stores or [SYNOD, ETCD, *([BASELINE] if arguments.baseline else [])]
     if not 0.01 <= arguments.scale < math.inf or arguments.rounds < 1:

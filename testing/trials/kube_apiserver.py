@@ -1,27 +1,24 @@
 """The workload of a real kube-apiserver."""
 
 import asyncio
-import contextlib
-import http.client
 import json
 import threading
 from collections import deque
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from typing import Any
 
 import kube_objects as objects
 import kube_usage as usage
 from kube_client import check_count
 from kube_run import Run
-from restore_kubernetes import ApiServer
-from rig.cluster import Failed
+from rig.apiserver import ApiServer
 
 PODS, EVENTS = "/api/v1/namespaces/default/pods", "/api/v1/namespaces/default/events"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
 # No controller runs that would create service accounts.
 FLAGS = ["--disable-admission-plugins=ServiceAccount", "--etcd-compaction-interval=10s"]
 CONCURRENCY, NODES = 16, 100
+TIMEOUT_SECONDS = 60
 LEASE_UPDATES, EVENTS_PER_POD = 5, 2
 # What the API server stores for a Pod besides its annotation.
 POD_OVERHEAD_BYTES = 800
@@ -31,21 +28,12 @@ class Controllers:
     """Sends the requests of controllers, the scheduler and kubelets, with one connection for each thread."""
 
     def __init__(self, server: ApiServer) -> None:
-        self.server, self.requests = server, 0
+        self.client, self.requests = server.with_timeout(TIMEOUT_SECONDS), 0
         self._idle_leases: deque[Any] = deque()
-        self._thread, self._lock = threading.local(), threading.Lock()
+        self._lock = threading.Lock()
 
     def call(self, method: str, path: str, body: object = None) -> bytes:
-        if not hasattr(self._thread, "connection"):
-            self._thread.connection = http.client.HTTPSConnection(self.server.host, self.server.port, context=self.server.trust(), timeout=60)
-        connection: http.client.HTTPSConnection = self._thread.connection
-        content_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        headers = {"Authorization": f"Bearer {self.server.token}", "Content-Type": content_type}
-        connection.request(method, path, json.dumps(body).encode() if body else None, headers)
-        response = connection.getresponse()
-        content = response.read()
-        if response.status >= 300:
-            raise Failed(f"{method} {path} returned {response.status}: {content[:300]!r}")
+        content = self.client.send(method, path, body)
         with self._lock:
             self.requests += 1
         return content
@@ -86,7 +74,7 @@ class Controllers:
 
 async def apiserver(run: Run) -> None:
     """The life cycles of 300 Pods, with Lease updates and Events, through the kube-apiserver in the path."""
-    with contextlib.closing(ApiServer(run.store, FLAGS)) as server:
+    with ApiServer(run.store, FLAGS) as server:
         async with run.phase("API server: start"):
             while not server.is_ready():
                 await asyncio.sleep(0.3)
@@ -94,7 +82,7 @@ async def apiserver(run: Run) -> None:
         async with run.phase("API server: mix, per request", writes=True) as phase:
             await asyncio.to_thread(controllers.run, run.scaled(300))
         phase.operations = controllers.requests
-        log = Path(run.store.folder, f"log-{run.store.members}").read_text(errors="replace")
+        log = server.log.read_text(errors="replace")
         phase.other = {
             "API server's CPU seconds": usage.cpu_seconds(server.process.pid) - before,
             "stale cache errors": log.count("Too large resource version"),

@@ -28,20 +28,22 @@ import threading
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import network
-from kube_apiserver import Controllers
+from kube_apiserver import TIMEOUT_SECONDS
 from kube_stores import ETCD, SYNOD, EtcdStore, Setup, Store, SynodStore
 from options import add_cluster_options, among, executable
-from restore_kubernetes import MAPS, ApiServer, config_map, version
 from results import machine
 from rig import peer
-from rig.cluster import Failed, fetch, run_script
+from rig.apiserver import MAPS, ApiServer, config_map, version
+from rig.cluster import Failed, run_script
+from rig.gateway import Object, call
 from rig.polling import Poller
+from rig.writer import Background
 
 CLIENTS, REQUEST_INTERVAL_SECONDS = 8, 0.1
 # How long the clients run before and after a procedure, and how long a fault lasts.
@@ -62,33 +64,23 @@ class Request:
     error: str | None
 
 
-class Application:
+class Application(Background):
     """The clients and the watch of one API server. Events are identified by their resource versions."""
 
     def __init__(self, server: ApiServer) -> None:
-        self.server = server
+        super().__init__(partial(self._run_client, number) for number in range(CLIENTS))
+        self.client = server.with_timeout(TIMEOUT_SECONDS)
         self.requests: list[Request] = []
         self.written: set[int] = set()
         self.watched: set[int] = set()
-        self._stopping = threading.Event()
 
-    @contextlib.contextmanager
-    def run(self) -> Iterator[None]:
-        watch = self.server.watch(self.server.call("GET", MAPS))
-        watcher = threading.Thread(target=self._read_events, args=[watch], daemon=True)
-        watcher.start()
+        watch = server.watch_config_maps(server.call("GET", MAPS))
+        self._watcher = threading.Thread(target=self._read_events, args=[watch], daemon=True)
+        self._watcher.start()
 
-        with ThreadPoolExecutor(CLIENTS) as pool:
-            clients = [pool.submit(self._run_client, number) for number in range(CLIENTS)]
-            try:
-                yield
-            finally:
-                self._stopping.set()
-        for client in clients:
-            client.result()
-
+    def wait_for_events(self) -> None:
         deadline = time.monotonic() + EVENT_TIMEOUT_SECONDS
-        while self.written - self.watched and watcher.is_alive() and time.monotonic() < deadline:
+        while self.written - self.watched and self._watcher.is_alive() and time.monotonic() < deadline:
             time.sleep(0.1)
 
     def _read_events(self, watch: Any) -> None:
@@ -101,24 +93,21 @@ class Application:
 
     def _run_client(self, number: int) -> None:
         time.sleep(REQUEST_INTERVAL_SECONDS * number / CLIENTS)
-        client = Controllers(self.server)
 
-        for sequence in itertools.count():
-            if self._stopping.is_set():
-                return
+        for sequence in self.turns(0):
             name = f"map-{number}-{sequence}"
-            if self._send(client, "POST", MAPS, config_map(name, "created")):
-                self._send(client, "GET", f"{MAPS}/{name}")
-                self._send(client, "PATCH", f"{MAPS}/{name}", config_map(name, "updated"))
-                self._send(client, "GET", f"{MAPS}?fieldSelector=metadata.name%3D{name}")
+            if self._send("POST", MAPS, config_map(name, "created")):
+                self._send("GET", f"{MAPS}/{name}")
+                self._send("PATCH", f"{MAPS}/{name}", config_map(name, "updated"))
+                self._send("GET", f"{MAPS}?fieldSelector=metadata.name%3D{name}")
 
-    def _send(self, client: Controllers, method: str, path: str, body: object = None) -> bool:
+    def _send(self, method: str, path: str, body: object = None) -> bool:
         start, error = time.monotonic(), None
         try:
-            response = client.call(method, path, body)
+            response = self.client.send(method, path, body)
             if body:
                 self.written.add(version(json.loads(response)))
-        except (Failed, OSError, http.client.HTTPException) as failure:
+        except (Failed, OSError) as failure:
             error = str(failure)
         self.requests.append(Request(start, time.monotonic(), error))
 
@@ -193,8 +182,7 @@ class Trial:
 
     def kill(self, index: int) -> None:
         self.kill_start = time.monotonic()
-        self.store.processes[index].kill()
-        self.store.processes[index].wait()
+        self.store.kill(index)
         self.kill_end = time.monotonic()
 
         time.sleep(FAULT_SECONDS)
@@ -218,8 +206,8 @@ class Trial:
     def _header(self, index: int, field: str) -> int:
         return int(self.store.status(index)["header"].get(field, 0))
 
-    def _post(self, index: int, path: str, body: object) -> Any:
-        return fetch(f"{self.store.url(index)}/v3/{path}", json.dumps(body).encode(), timeout=30)
+    def _post(self, index: int, path: str, body: Object) -> Any:
+        return call(self.store.url(index), path, body, timeout=30)
 
     def _run_synod(self, index: int, *words: str) -> None:
         self.store.run_once([self.store.arguments.synod, *words, f"--endpoints=127.0.0.1:{self.store.pages[index]}"])
@@ -255,7 +243,7 @@ def start_trial(procedure: str, store_name: str, arguments: argparse.Namespace) 
         if procedure == "snapshot":
             trial.outdate_follower()
 
-        server = stack.enter_context(contextlib.closing(ApiServer(store, [])))
+        server = stack.enter_context(ApiServer(store))
         wait_until("the API server is ready", server.is_ready)
         yield trial, server
 
@@ -265,11 +253,11 @@ def measure(procedure: str, store_name: str, arguments: argparse.Namespace) -> t
     title, execute = PROCEDURES[procedure]
     with start_trial(procedure, store_name, arguments) as (trial, server):
         print(f"{title}: {store_name}, in {trial.store.folder}", file=sys.stderr)
-        application = Application(server)
-        with application.run():
+        with Application(server) as application:
             time.sleep(MARGIN_SECONDS)
             execute(trial)
             time.sleep(MARGIN_SECONDS)
+        application.wait_for_events()
 
     lost = [request for request in application.requests if request.error is not None]
     in_flight = [request for request in lost if request.start <= trial.kill_end and request.end >= trial.kill_start]

@@ -3,6 +3,7 @@
 import argparse
 import contextlib
 import copy
+import signal
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -23,6 +24,8 @@ class Setup:
 class Store(Cluster):
     """A cluster in one region, whose commands start with `launcher`."""
 
+    stop_signal = signal.SIGKILL
+
     def __init__(self, arguments: argparse.Namespace, setup: Setup, launcher: list[str]) -> None:
         super().__init__(arguments, members=setup.members)
         self.setup, self.launcher = setup, launcher
@@ -30,12 +33,6 @@ class Store(Cluster):
 
     def spawn(self, command: list[str]) -> None:
         super().spawn(self.launcher + command)
-
-    def stop(self) -> None:
-        # A graceful shutdown would spend seconds on leadership transfers.
-        for process in self.processes:
-            process.kill()
-        super().stop()
 
 
 class EtcdStore(Store, Etcd):

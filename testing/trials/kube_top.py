@@ -6,15 +6,13 @@ kube-apiserver, etcdctl and openssl must be in the path.
 """
 
 import argparse
-import contextlib
 import os
 import subprocess
-import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from restore_kubernetes import MAPS, ApiServer, config_map
-from rig.cluster import Failed, Synod, run_script
+from rig.apiserver import MAPS, ApiServer, config_map
+from rig.cluster import Failed, Synod, default_arguments, run_script
 from rig.polling import Poller
 
 PODS, POD_BYTES, MAP_BYTES, MIN_REWRITES = 200, 4000, 500_000, 10
@@ -24,8 +22,7 @@ LARGE_KEY = "/registry/configmaps/default/large"
 class Store(Synod):
     """Nodes that identify their clients by certificates."""
 
-    def more(self, index: int) -> list[str]:
-        return ["--set", "client_tls.trusted_ca_file=certs/ca.pem"]
+    overrides = ["client_tls.trusted_ca_file=certs/ca.pem"]
 
     def client_flags(self, name: str, flags: list[str]) -> list[str]:
         """Issues a client certificate, and returns the flags for the CA, the certificate and its key."""
@@ -35,23 +32,17 @@ class Store(Synod):
 
     def show(self, line: str) -> list[list[str]]:
         """Prints the output of a command, and returns the rows of each of its tables."""
-        endpoints = ",".join(f"127.0.0.1:{port}" for port in self.pages)
-        command = [self.arguments.synod, *line.split(), "--endpoints", endpoints, "--timeout", "30s"]
+        command = [self.arguments.synod, *line.split(), "--endpoints", self.admin_endpoints(), "--timeout", "30s"]
         output = subprocess.check_output(command, text=True, timeout=120)
         print(f"$ synod {line}\n{output}")
         return [table.splitlines()[1:] for table in output.split("\n\n")[1:]]
-
-
-def create(server: ApiServer, path: str, body: object, method: str = "POST") -> None:
-    if (response := server.call(method, path, body)).get("kind") == "Status":
-        raise Failed(f"{method} {path}: {response}")
 
 
 def rewrite(server: ApiServer, stop: threading.Event) -> None:
     count = 0
     while count < MIN_REWRITES or not stop.wait(0.3):
         count += 1
-        create(server, f"{MAPS}/large", config_map("large", str(count).ljust(MAP_BYTES, "x")), "PUT")
+        server.send("PUT", f"{MAPS}/large", config_map("large", str(count).ljust(MAP_BYTES, "x")))
 
 
 def list_pods(store: Store, stop: threading.Event) -> None:
@@ -74,8 +65,8 @@ def check(store: Store, server: ApiServer) -> None:
     for number in range(PODS):
         metadata = {"name": f"pod-{number}", "annotations": {"a": "x" * POD_BYTES}}
         pod = {"metadata": metadata, "spec": {"containers": [{"name": "c", "image": "web"}]}}
-        create(server, "/api/v1/namespaces/default/pods", pod)
-    create(server, MAPS, config_map("large", ""))
+        server.send("POST", "/api/v1/namespaces/default/pods", pod)
+    server.send("POST", MAPS, config_map("large", ""))
     stop = threading.Event()
     with ThreadPoolExecutor() as pool:
         load = [pool.submit(rewrite, server, stop), pool.submit(list_pods, store, stop)]
@@ -96,10 +87,9 @@ def check(store: Store, server: ApiServer) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--synod", required=True, type=os.path.abspath, help="the binary")
-    parser.set_defaults(dir=tempfile.gettempdir(), system="majority", set=[], keep=False)
-    with Store(parser.parse_args(), tls=True) as store:
+    with Store(default_arguments(parser.parse_args().synod), tls=True) as store:
         flags = store.client_flags("kube-apiserver", ["etcd-cafile", "etcd-certfile", "etcd-keyfile"])
-        with contextlib.closing(ApiServer(store, [*flags, "--disable-admission-plugins=ServiceAccount"])) as server:
+        with ApiServer(store, [*flags, "--disable-admission-plugins=ServiceAccount"]) as server:
             check(store, server)
     print("Both commands name the culprits.")
     return 0

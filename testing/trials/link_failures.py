@@ -42,6 +42,7 @@ from options import among, require_executable
 from results import machine
 from rig import peer
 from rig.cluster import Failed, run_script
+from options import add_cluster_options
 
 SYSTEMS = ("synod", "etcd")
 MAX_RECOVERY_SECONDS = 3
@@ -116,9 +117,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--etcd", help="the binary to compare with [default: version 3.5 or newer, installed or fetched]")
     parser.add_argument("--systems", type=among(*SYSTEMS), default=list(SYSTEMS), help=f"[default: {','.join(SYSTEMS)}]")
     parser.add_argument("--jobs", type=int, default=1, help="clusters that run at the same time [default: %(default)s]")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of Synod's nodes")
-    parser.add_argument("--dir", default=".", help="where data directories are created")
-    parser.add_argument("--keep", action="store_true", help="keep data and logs")
+    add_cluster_options(parser, any_system=False)
     arguments = parser.parse_args()
     if unknown := [name for name in arguments.trials if name not in TRIALS]:
         parser.error(f"there is no trial {', '.join(unknown)}; there are {', '.join(TRIALS)}")

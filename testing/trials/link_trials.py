@@ -2,6 +2,7 @@
 
 import argparse
 import itertools
+import signal
 import time
 from collections import Counter
 from contextlib import ExitStack
@@ -9,7 +10,6 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from failover_stage import leader_seen_by, member_ids, started, wait_until
-from failover_trials import kill
 from link_clients import LEASE_SECONDS, Client
 from network import Region
 from regions import IRELAND, REGIONS, TOKYO, VIRGINIA, Far
@@ -104,7 +104,7 @@ def inject(cluster: Far, trial: Trial, leader: int) -> int | None:
     victim = None
     if trial.second_fault == "start":
         victim = cluster.members_in(TOKYO)[0]
-        kill(cluster, victim)
+        cluster.kill(victim)
     cluster.network.cut_links(trial.directions())
     if trial.second_fault:
         time.sleep(SECOND_FAULT_SECONDS)
@@ -112,7 +112,7 @@ def inject(cluster: Far, trial: Trial, leader: int) -> int | None:
         cluster.start_again(victim)
     elif trial.second_fault == "kill":
         victim = forwarder(cluster, leader)
-        kill(cluster, victim)
+        cluster.kill(victim)
     return victim
 
 
@@ -123,15 +123,9 @@ def heal(cluster: Far) -> None:
     time.sleep(DIRECT_SECONDS)
 
 
-def kill_all(cluster: Far) -> None:
-    """Saves the several seconds that a clean stop of etcd takes."""
-    for member in running(cluster):
-        kill(cluster, member)
-
-
 def run(arguments: argparse.Namespace, trial: Trial, system: str) -> list[Result]:
     with started(arguments, "etcd" if system == "etcd" else "majority") as cluster, ExitStack() as stack:
-        stack.callback(kill_all, cluster)
+        cluster.stop_signal = signal.SIGKILL
         ids, first_leader = member_ids(cluster), cluster.led_from(VIRGINIA)
         # Either member in Ireland may be the forwarder that is killed, so each needs a client.
         clients = {index: stack.enter_context(Client(cluster, index)) for index in range(cluster.members) if index != first_leader}

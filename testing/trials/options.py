@@ -34,9 +34,11 @@ def among(*known: str) -> Callable[[str], list[str]]:
     return read
 
 
-def add_cluster_options(parser: argparse.ArgumentParser) -> None:
+def add_cluster_options(parser: argparse.ArgumentParser, any_system: bool = True) -> None:
     """Adds the options that `rig.cluster.Synod` reads, except for the binary."""
-    parser.add_argument("--system", default="majority", help="Synod's quorum system")
+    if any_system:
+        parser.add_argument("--system", help="Synod's quorum system")
+    parser.set_defaults(system="majority")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of Synod's nodes")
     parser.add_argument("--dir", default=".", help="where data directories are created: choose the disk to measure")
     parser.add_argument("--keep", action="store_true", help="keep data and logs")

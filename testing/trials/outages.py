@@ -3,21 +3,20 @@
 Beside the generator a few clients keep a ledger: every acknowledged write must exist at the end.
 """
 
-import base64
 import csv
-import json
 import os
 import statistics
 import subprocess
-import threading
 import time
 from dataclasses import dataclass
-from typing import ClassVar, Self
+from typing import ClassVar
 
 from network import Line
 from regions import IRELAND, TOKYO, VIRGINIA, WARM_UP_SECONDS, Far
-from rig.cluster import Failed, fetch
+from rig.cluster import Failed
+from rig.gateway import UNANSWERED, call, decode, encode
 from rig.rows import number
+from rig.writer import Writer
 
 BEFORE_SECONDS = 10
 AFTER_SECONDS = 60
@@ -36,43 +35,27 @@ FILL_VALUE = 4096
 FILL_CLIENTS = 16
 
 
-class Ledger:
+class Ledger(Writer):
     """Clients that write one key after another, and remember the acknowledged writes."""
 
     def __init__(self, url: str) -> None:
-        self.url = f"{url}/v3/kv"
-        self.acknowledged: set[str] = set()
-        self.ended = threading.Event()
-        self.scribes = [threading.Thread(target=self.write, args=(number,), daemon=True) for number in range(SCRIBES)]
+        super().__init__("ledger/", 0, *[self.put] * SCRIBES)
+        self.url = url
 
-    def __enter__(self) -> Self:
-        for scribe in self.scribes:
-            scribe.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.ended.set()
-        for scribe in self.scribes:
-            scribe.join()
-
-    def write(self, scribe: int) -> None:
-        count = 0
-        while not self.ended.is_set():
-            count += 1
-            key = base64.b64encode(f"ledger/{scribe}/{count:08}".encode()).decode()
-            try:
-                fetch(f"{self.url}/put", json.dumps({"key": key, "value": key}).encode(), ANSWER_SECONDS)
-                self.acknowledged.add(key)
-            except (OSError, ValueError):
-                # Refused, or unknown: the write may exist or not.
-                time.sleep(0.1)
+    def put(self, key: str, _: int) -> int | None:
+        try:
+            response = call(self.url, "kv/put", {"key": encode(key), "value": encode(key)}, timeout=ANSWER_SECONDS)
+            return int(response["header"]["revision"])
+        except UNANSWERED:
+            # Refused, or unknown: the write may exist or not.
+            time.sleep(0.1)
+            return None
 
     def missing(self) -> int:
         """The number of acknowledged writes that a linearizable read does not find."""
-        first, end = (base64.b64encode(key).decode() for key in (b"ledger/", b"ledger0"))
-        asked = json.dumps({"key": first, "range_end": end, "keys_only": True}).encode()
-        found = fetch(f"{self.url}/range", asked, AFTER_SECONDS)
-        return len(self.acknowledged - {pair["key"] for pair in found.get("kvs", [])})
+        request = {"key": encode("ledger/"), "range_end": encode("ledger0"), "keys_only": True}
+        found = call(self.url, "kv/range", request, timeout=AFTER_SECONDS)
+        return len(self.acknowledged.keys() - {decode(pair["key"]) for pair in found.get("kvs", [])})
 
 
 class Series:
@@ -150,9 +133,7 @@ def level(cluster: Far, away: list[int]) -> float:
 def happen(kind: str, cluster: Far, series: Series, far: bool) -> tuple[float, float | None]:
     """Causes the outage; returns the time of its end, and how long members then took to catch up."""
     if kind == "kill":
-        leader = cluster.processes[cluster.leader()]
-        leader.kill()
-        leader.wait()
+        cluster.kill(cluster.leader())
         return series.now(), None
     if kind == "cut":
         region = TOKYO if far else IRELAND

@@ -19,7 +19,7 @@ import argparse
 import os
 import statistics
 import tempfile
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from functools import partial
 
 import network
@@ -28,12 +28,13 @@ from recover_clients import KeyspaceClient, KubernetesClient
 from recover_keyspaces import OBSERVER, OWN_URL, RISKS, TWO_SITES, WEIGHTED, Layout, create_keyspaces
 from recover_round import Round, Victim
 from recover_sites import Sites
-from restore_kubernetes import ApiServer
 from restore_nodes import TIMEOUT_SECONDS, URL
 from restore_nodes import require as report
-from rig.cluster import run_script
+from rig.apiserver import ApiServer
+from rig.cluster import require, run_script
+from rig.writer import Writer
 from seaweedfs import CREDENTIALS, SeaweedFS
-from take_over_stage import Writer, require, wait_for
+from take_over_stage import wait_for
 
 Clients = dict[str, KeyspaceClient]
 # Five, so that twenty rounds combine each with both sites and both kinds of loss.
@@ -85,11 +86,11 @@ def run_rounds(sites: Sites, layout: Layout, clients: Clients, rounds: int) -> l
         return client.try_write(sites.nodes_in(site)[number % 2])
 
     with ExitStack() as stack:
-        kubernetes = KubernetesClient(stack.enter_context(closing(ApiServer(sites, [f"--etcd-cafile={sites.authority}"]))))
+        kubernetes = KubernetesClient(stack.enter_context(ApiServer(sites, [f"--etcd-cafile={sites.ca_file}"])))
         kubernetes.check()
         for name in clients.keys() - {"deleted"}:
             for site in ("dc1", "dc2"):
-                stack.enter_context(Writer(site, partial(write, clients[name], site), sites.arguments.pause))
+                stack.enter_context(Writer(site, sites.arguments.pause, partial(write, clients[name], site)))
         refusal = sites.synod("recover", "--lost=dc1", "--yes", "--accept-risk=lost-writes", code=1)
         require("n1" in refusal or "n2" in refusal, f"the refusal names no node that still responds: {refusal}")
         seconds = []

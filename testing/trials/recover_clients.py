@@ -1,6 +1,5 @@
 """The clients of the recovery trials, which remember what was acknowledged to them."""
 
-import base64
 import contextlib
 import http.client
 import itertools
@@ -9,16 +8,14 @@ import threading
 from typing import Any
 
 from recover_sites import LOCAL_CLIENT, Sites
-from restore_kubernetes import MAPS, ApiServer, config_map, version
-from take_over_stage import UNANSWERED, encoded, require, wait_for
+from rig.apiserver import MAPS, ApiServer, config_map, version
+from rig.cluster import require
+from rig.gateway import UNANSWERED, decode, encode
+from take_over_stage import wait_for
 
 ROOT = {"name": "root", "password": "trial"}
 REVISION_JUMP = 1_000_000_000
-WRITTEN = {"key": encoded("written/"), "range_end": encoded("written0")}
-
-
-def decoded(text: str) -> str:
-    return base64.b64decode(text).decode()
+WRITTEN = {"key": encode("written/"), "range_end": encode("written0")}
 
 
 class KeyspaceClient:
@@ -50,14 +47,9 @@ class KeyspaceClient:
         return json.loads(body)
 
     def retry(self, node: int, method: str, request: dict[str, Any]) -> Any:
-        responses = []
-
-        def responds() -> bool:
-            responses.append(self.call(node, method, request))
-            return True
-
-        wait_for(f"{method} succeeds in {self.name} on n{node + 1}", responds)
-        return responses[0]
+        what = f"{method} succeeds in {self.name} on n{node + 1}"
+        # In a list, because a response may be empty.
+        return wait_for(what, lambda: [self.call(node, method, request)])[0]
 
     def enable_auth(self) -> None:
         self.retry(0, "auth/user/add", ROOT)
@@ -72,19 +64,19 @@ class KeyspaceClient:
         """Writes a new key, which is also its value. Returns the revision if that is acknowledged."""
         key = f"written/{next(self._numbers)}"
         with contextlib.suppress(*UNANSWERED):
-            self.acknowledged[key] = int(self.call(node, "kv/put", {"key": encoded(key), "value": encoded(key)})["header"]["revision"])
+            self.acknowledged[key] = int(self.call(node, "kv/put", {"key": encode(key), "value": encode(key)})["header"]["revision"])
         return self.acknowledged.get(key)
 
     def write(self, node: int) -> None:
         wait_for(f"{self.name} accepts a write on n{node + 1}", lambda: self.try_write(node))
 
     def revision(self, node: int) -> int:
-        return int(self.retry(node, "kv/range", {"key": encoded("any")})["header"]["revision"])
+        return int(self.retry(node, "kv/range", {"key": encode("any")})["header"]["revision"])
 
     def read(self, node: int) -> dict[str, int]:
         """The revision of each key that has its value, and was written once."""
         found = self.retry(node, "kv/range", WRITTEN).get("kvs", [])
-        return {decoded(kv["key"]): int(kv["mod_revision"]) for kv in found if kv["value"] == kv["key"] and int(kv["version"]) == 1}
+        return {decode(kv["key"]): int(kv["mod_revision"]) for kv in found if kv["value"] == kv["key"] and int(kv["version"]) == 1}
 
     def missing(self, node: int) -> dict[str, int]:
         acknowledged = dict(self.acknowledged)
@@ -101,7 +93,7 @@ class Session:
     def __init__(self, client: KeyspaceClient, node: int) -> None:
         self.client, self.node = client, node
         self.lease = client.retry(node, "lease/grant", {"TTL": 900})["ID"]
-        self.revision = int(client.retry(node, "kv/put", {"key": encoded("leased"), "lease": self.lease})["header"]["revision"])
+        self.revision = int(client.retry(node, "kv/put", {"key": encode("leased"), "lease": self.lease})["header"]["revision"])
         self.watch()
 
     def watch(self) -> None:
@@ -141,7 +133,7 @@ class Session:
             self.revision = max(seen, default=self.revision)
         lease = client.retry(self.node, "lease/timetolive", {"ID": self.lease, "keys": True})
         renewed = client.retry(self.node, "lease/keepalive", {"ID": self.lease})
-        require(lease.get("keys") == [encoded("leased")] and renewed["result"].get("TTL"), f"the lease in {name} is lost: {lease}, {renewed}")
+        require(lease.get("keys") == [encode("leased")] and renewed["result"].get("TTL"), f"the lease in {name} is lost: {lease}, {renewed}")
 
 
 class KubernetesClient:
@@ -154,7 +146,7 @@ class KubernetesClient:
 
     def try_create(self) -> bool:
         name = f"map-{next(self.numbers)}"
-        created = self.server.call("POST", MAPS, config_map(name, name))
+        created = self.server.attempt("POST", MAPS, config_map(name, name))
         if created["kind"] == "ConfigMap":
             require(version(created) > self.version, f"the resource version of {name} is not above {self.version}")
             self.version = version(created)
@@ -164,5 +156,5 @@ class KubernetesClient:
     def check(self) -> None:
         # gRPC waits for up to two minutes before it connects to a node again.
         wait_for("the API server accepts a write", self.try_create, 180)
-        wait_for("the API server's cache has all objects", lambda: self.created <= self.server.values("?resourceVersion=0").keys(), 180)
+        wait_for("the API server's cache has all objects", lambda: self.created <= self.server.config_maps("?resourceVersion=0").keys(), 180)
         wait_for("the API server is ready", self.server.is_ready, 180)

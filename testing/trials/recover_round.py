@@ -7,10 +7,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
 
-from recover_clients import KeyspaceClient, KubernetesClient, Session, decoded
+from recover_clients import KeyspaceClient, KubernetesClient, Session
 from recover_keyspaces import read_policies, read_quorums
 from recover_sites import Sites
-from take_over_stage import encoded, require, running, wait_for
+from rig.cluster import require
+from rig.gateway import decode, encode
+from rig.processes import running
+from take_over_stage import wait_for
 
 Victim = Literal["nothing", "the command", "a survivor"]
 
@@ -40,7 +43,7 @@ class Round:
         sites.synod("keyspace", "delete", "deleted")
         policies = read_policies(sites, self.clients)
         sessions = {name: Session(client, self.survivor) for name, client in self.clients.items()}
-        (sites.cut if self.is_partition else sites.kill)(self.lost)
+        (sites.cut if self.is_partition else sites.kill)(*self.lost)
         seconds = self.recover()
         for name, session in sessions.items():
             session.check(name in self.risky)
@@ -95,7 +98,7 @@ class Round:
             require(read_generation() != before, f"the command has ended with {attempt.returncode} before its fence")
             time.sleep(random.choice([0, random.uniform(0, 0.5)]))
             if self.victim == "a survivor":
-                self.sites.kill([self.neighbour])
+                self.sites.kill(self.neighbour)
                 self.sites.start_again(self.neighbour)
                 attempt.communicate(timeout=300)
                 wait_for("the survivor has restarted", lambda: self.sites.status_code(self.neighbour, "/v1/status") == 200)
@@ -105,7 +108,7 @@ class Round:
         node = self.lost[0]
         for name in self.risky.keys() & self.clients.keys():
             self.clients[name].write(node)
-        self.clients["weights"].retry(node, "kv/deleterange", {"key": encoded("leased")})
+        self.clients["weights"].retry(node, "kv/deleterange", {"key": encode("leased")})
         self.clients["limited"].retry(node, "kv/compaction", {"revision": self.clients["limited"].revision(node)})
 
     def bring_back(self) -> None:
@@ -142,7 +145,7 @@ class Round:
             lines = [json.loads(line) for line in Path(changes["file"]).read_text().splitlines()]
             revisions = [summary[name]["after_revision"] + 1, *(line["revision"] for line in lines)]
             require(revisions == sorted(revisions), f"the export of {name} has the revisions {revisions}")
-            puts = {decoded(line["key"]): line["revision"] for line in lines if line.get("value") == line["key"]}
+            puts = {decode(line["key"]): line["revision"] for line in lines if line.get("value") == line["key"]}
             missing = client.missing(self.survivor)
             require(missing.items() <= puts.items(), f"writes of {name} are neither present nor exported: {missing.items() - puts.items()}")
             require(missing or not self.is_partition, f"{name} has the writes of the other side of the partition")

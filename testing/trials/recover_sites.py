@@ -2,19 +2,16 @@
 
 import argparse
 import json
-import socket
-import ssl
-import subprocess
 import urllib.error
 import urllib.request
 from collections.abc import Iterable
-from pathlib import Path
 from typing import Any
 
 from network import run
 from restore_nodes import TIMEOUT_SECONDS, URL
-from rig.cluster import Cluster, free_port
-from take_over_stage import UNANSWERED, require, running
+from rig.cluster import free_port, require
+from rig.gateway import UNANSWERED, trust
+from rig.initialized import Initialized
 
 # Below the range of `free_port`. The trial has its own network namespace.
 BASE_PORT = 12_000
@@ -22,36 +19,26 @@ BASE_PORT = 12_000
 LOCAL_CLIENT = "127.0.0.2"
 
 
-class Sites(Cluster):
+class Sites(Initialized):
     """One node for each of `regions`, with a client port for each of `keyspaces`."""
 
-    name = "sites"
+    name = "trial"
+    command_timeout_seconds = TIMEOUT_SECONDS
 
     def __init__(self, arguments: argparse.Namespace, regions: list[str], keyspaces: Iterable[str], bucket_endpoint: str) -> None:
         super().__init__(arguments, tls=True, members=len(regions))
         self.regions, self.bucket_endpoint = regions, bucket_endpoint
         self.clients, self.pages, self.peers = ([BASE_PORT + 10 * node + offset for node in range(self.members)] for offset in range(3))
-        self.ports = {name: [free_port(socket.SOCK_STREAM) for _ in regions] for name in keyspaces} | {"default": self.clients}
-        self.root = Path(self.folder, "trial")
-        self.authority, self.token_file = self.root / "ca/ca.pem", self.root / "admin.token"
+        self.ports = {name: [free_port() for _ in regions] for name in keyspaces} | {"default": self.clients}
 
     def start(self) -> None:
-        nodes = [f"--node=127.0.0.1,{region},zone{node}" for node, region in enumerate(self.regions)]
-        self.run_once([self.arguments.synod, "init", "trial", "--tls", "--home=dc1", f"--base-port={BASE_PORT}", *nodes])
-        self.trust = ssl.create_default_context(cafile=self.authority)
-        self.trust.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        self.initialize((f"zone{node}" for node in range(self.members)), "--home=dc1", f"--base-port={BASE_PORT}")
+        self.trust = trust(self.ca_file)
         for node in range(self.members):
             ports = ",".join(f"{name}=127.0.0.1:{ports[node]}" for name, ports in self.ports.items() if name != "default")
-            settings = [f"listen.keyspaces={ports}", f"backup.url={URL}", f"backup.endpoint={self.bucket_endpoint}", *self.arguments.set]
-            command = [self.arguments.synod, "start", f"--settings={self.settings_file(node)}", "--bootstrap", *(f"--set={one}" for one in settings)]
+            settings = [f"listen.keyspaces={ports}", f"backup.url={URL}", f"backup.endpoint={self.bucket_endpoint}"]
             # A node also dials from other ports, so `cut` recognises its packets by this group ID.
-            self.spawn(["setpriv", f"--regid={self.peers[node]}", "--keep-groups", *command])
-
-    def settings_file(self, node: int) -> Path:
-        return self.root / f"n{node + 1}/synod.toml"
-
-    def data_dir(self, node: int) -> Path:
-        return self.root / f"n{node + 1}/data"
+            self.spawn(["setpriv", f"--regid={self.peers[node]}", "--keep-groups", *self.start_command(node, *settings)])
 
     def nodes_in(self, site: str) -> list[int]:
         return [node for node, region in enumerate(self.regions) if region == site]
@@ -76,36 +63,7 @@ class Sites(Cluster):
     def keyspace_status(self, node: int, name: str = "default") -> Any:
         return json.loads(self.get(node, "/v1/status" if name == "default" else f"/keyspaces/{name}/v1/status"))
 
-    def begin_command(self, *words: str) -> subprocess.Popen[str]:
-        """Starts a command with the environment that `synod init` prints, which also names the nodes that are lost."""
-        variables = [
-            "SYNOD_ENDPOINTS=" + ",".join(f"https://127.0.0.1:{port}" for port in self.pages),
-            f"SYNOD_CLI_TOKEN_FILE={self.token_file}",
-            f"ETCDCTL_CACERT={self.authority}",
-        ]
-        command = ["env", *variables, self.arguments.synod, *words]
-        return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=self.folder)
-
-    def synod(self, *words: str, code: int = 0) -> str:
-        """Runs a command that must end with `code`. Returns its output, and after a failure also its errors."""
-        with running(self.begin_command(*words)) as command:
-            output, errors = command.communicate(timeout=TIMEOUT_SECONDS)
-        transcript = f"synod {' '.join(words)} ended with {command.returncode}:\n{output}{errors}"
-        with Path(self.folder, "commands").open("a") as log:
-            log.write(transcript)
-        require(command.returncode == code, transcript)
-        return str(output + errors if code else output)
-
-    def query(self, *words: str) -> Any:
-        return json.loads(self.synod(*words, "-o", "json"))
-
-    def kill(self, nodes: list[int]) -> None:
-        for node in nodes:
-            self.processes[node].kill()
-        for node in nodes:
-            self.processes[node].wait()
-
-    def cut(self, nodes: list[int]) -> None:
+    def cut(self, *nodes: int) -> None:
         """Separates these nodes from the others, from commands, and from all but local clients. They still reach the bucket."""
         inside = {self.peers[node] for node in nodes}
         outside = set(self.peers) - inside

@@ -45,8 +45,7 @@ class Far(Cluster):
         """Starts the late member."""
         assert self.late
         index = self.names.index(self.late)
-        self.processes[index].kill()
-        self.processes[index].wait()
+        self.kill(index)
         self.processes[index] = self.begin(self.founding, index)
         self.late = None
         return index

@@ -26,8 +26,9 @@ import time
 
 from restore_nodes import DOMAIN, TIMEOUT_SECONDS, Nodes, require
 from restore_rollback import rollback
-from restore_writers import Sample, Writers, call, encode
+from restore_writers import Sample, Writers
 from rig.cluster import Failed, run_script
+from rig.gateway import call, encode
 from seaweedfs import CREDENTIALS, SeaweedFS
 
 MAX_MISSING_SECONDS = 10
@@ -69,11 +70,11 @@ def restored_hash(checker: Nodes, cluster_id: str, sample: Sample) -> int:
     name = f"r{sample.revision}"
     point = ["--cluster", cluster_id, "--revision", str(sample.revision)]
     restored = json.loads(checker.synod("backup", "restore", "default", *point, "--keyspace", name, "-o", "json"))
-    port, host = checker.clients[0], f"{name}.{DOMAIN}"
+    url, host = checker.url(0), f"{name}.{DOMAIN}"
     # The live store may have been compacted between that revision and the sample.
     if restored["compacted"] < sample.compacted:
-        call(port, "kv/compaction", {"revision": sample.compacted}, host, 60)
-    answer = call(port, "maintenance/hashkv", {}, host, 60)
+        call(url, "kv/compaction", {"revision": sample.compacted}, host, 60)
+    answer = call(url, "maintenance/hashkv", {}, host, 60)
     checker.synod("keyspace", "delete", name)
     checker.synod("keyspace", "purge", name)
     return int(answer["hash"])
@@ -85,7 +86,7 @@ def faults(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
         old.synod("keyspace", "create", "bills", "--home", "r3", "--survive", "region", "--adapt")
         old.synod("quorum", "apply", "--system", "counts 2/2")
         old.synod("keyspace", "limit", "orders", "--writes", "500")
-        call(old.clients[1], "kv/put", {"key": encode("order"), "value": encode("paid")}, f"orders.{DOMAIN}", 60)
+        call(old.url(1), "kv/put", {"key": encode("order"), "value": encode("paid")}, f"orders.{DOMAIN}", 60)
         old.await_archived()
         settings, writers = old.keyspace_settings(), Writers(old, arguments.seed)
         killed_at = write_under_faults(old, writers)
@@ -96,10 +97,10 @@ def faults(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
     with Nodes(arguments, server) as new:
         new.await_archived()
         print(new.synod("backup", "restore", "--all", "--bump-revision", str(BUMP), "--mark-compacted"), end="")
-        revision = int(call(new.clients[0], "kv/range", {"key": encode("any")}, timeout=60)["header"]["revision"]) - BUMP
+        revision = int(call(new.url(0), "kv/range", {"key": encode("any")}, timeout=60)["header"]["revision"]) - BUMP
         missing = killed_at - min((at for at, written in writers.acknowledged if written > revision), default=killed_at)
         held.append(require(missing <= MAX_MISSING_SECONDS, f"the new cluster lacks the last {missing:.1f} s of writes"))
-        order = call(new.clients[0], "kv/range", {"key": encode("order")}, f"orders.{DOMAIN}", 60)["kvs"][0]["value"]
+        order = call(new.url(0), "kv/range", {"key": encode("order")}, f"orders.{DOMAIN}", 60)["kvs"][0]["value"]
         # The status shows local reads a moment after they are set.
         deadline = time.monotonic() + 30
         while (found := new.keyspace_settings()) != settings and time.monotonic() < deadline:
@@ -141,7 +142,7 @@ def large(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
         old.await_archived()
         putting, _ = measure(old.bench(*keys, "--total", str(arguments.puts)))
         old.await_archived()
-        live = call(old.clients[old.leader()], "maintenance/hashkv", {}, timeout=TIMEOUT_SECONDS)["hash"]
+        live = call(old.url(old.leader()), "maintenance/hashkv", {}, timeout=TIMEOUT_SECONDS)["hash"]
     (listed,) = json.loads(old.synod("backup", "list", "-o", "json"))
     # A newer base would spare the restore a part of the log.
     bases = f"synod/{listed['cluster']}-{listed['cluster_id']}/default-{listed['id']}/bases"
@@ -155,7 +156,7 @@ def large(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
     with Nodes(arguments, server, archives=False, members=arguments.members) as new:
         seconds, more = measure(new.command("backup", "restore", "--all", "--work-dir", arguments.dir))
         print(f"{'':7}the restore into a cluster took {seconds:.0f} s, {seconds / writing:.2f} of that")
-        restored = call(new.clients[new.leader()], "maintenance/hashkv", {}, timeout=TIMEOUT_SECONDS)["hash"]
+        restored = call(new.url(new.leader()), "maintenance/hashkv", {}, timeout=TIMEOUT_SECONDS)["hash"]
     held.append(require(max(memory, more) < 1024, f"they used {memory:.0f} MiB and {more:.0f} MiB of memory"))
     held.append(require(restored == live, "the restored cluster has the live store's hash"))
     return all(held)

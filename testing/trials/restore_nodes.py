@@ -29,7 +29,7 @@ class Nodes(Synod):
 
     def command(self, *words: str) -> list[str]:
         archive = ["--url", URL, "--bucket-endpoint", self.server.endpoint] if words[0] == "backup" else []
-        return [self.arguments.synod, *words, *archive, "--endpoints", ",".join(f"127.0.0.1:{port}" for port in self.pages)]
+        return [self.arguments.synod, *words, *archive, "--endpoints", self.admin_endpoints()]
 
     def synod(self, *words: str) -> str:
         done = subprocess.run(self.command(*words), capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
@@ -41,17 +41,10 @@ class Nodes(Synod):
     def bench(self, *words: str) -> list[str]:
         return [self.arguments.synod, "bench", "put", *self.endpoints(), "--timeout", "60s", "--warm-up", "0s", *words]
 
-    def kill(self, *indexes: int) -> None:
-        for index in indexes:
-            self.processes[index].kill()
-        for index in indexes:
-            self.processes[index].wait()
-
     def restart_killed(self) -> None:
         for index, process in enumerate(self.processes):
             if process.poll() == -signal.SIGKILL:
-                assert isinstance(process.args, list)
-                self.processes[index] = self.begin([word for word in process.args if word != "--bootstrap"], index)
+                self.start_again(index)
         wait_until("all nodes are healthy", self.ready)
 
     def keyspace_settings(self) -> dict[str, list[Any]]:

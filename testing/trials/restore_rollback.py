@@ -15,8 +15,9 @@ from typing import Any
 
 from restore_kubernetes import roll_back_kubernetes
 from restore_nodes import DOMAIN, TIMEOUT_SECONDS, Nodes, require
-from restore_writers import Request, call, encode
 from rig.cluster import Failed
+from rig.gateway import Object, call, encode
+from rig.polling import Poller
 from seaweedfs import SeaweedFS
 
 State = dict[str, str]
@@ -24,16 +25,10 @@ State = dict[str, str]
 KEYS, VALUE_BYTES = 24, 100_000
 
 
-def call_orders(cluster: Nodes, method: str, request: Request, index: int = 0) -> Any:
+def call_orders(cluster: Nodes, method: str, request: Object, index: int = 0) -> Any:
     """Repeats an idempotent request until `orders` responds."""
-    deadline = time.monotonic() + 120
-    while True:
-        try:
-            return call(cluster.clients[index], method, request, f"orders.{DOMAIN}", 30)
-        except OSError as error:
-            if time.monotonic() > deadline:
-                raise Failed(f"{method}: {error}\n{cluster.logs()}") from error
-            time.sleep(0.2)
+    poll = Poller(120, interval_seconds=0.2, retried=(OSError,), failure=cluster.failure)
+    return poll(method, lambda: call(cluster.url(index), method, request, f"orders.{DOMAIN}", 30))
 
 
 def put(cluster: Nodes, key: str, value: str | bytes, lease: int = 0) -> int:

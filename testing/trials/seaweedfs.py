@@ -25,7 +25,7 @@ class SeaweedFS:
     def __init__(self, weed: str, parent: str) -> None:
         self.weed = weed
         self.directory = tempfile.mkdtemp(prefix="seaweedfs-", dir=os.path.abspath(parent))
-        self.ports = {f"{service}.port{kind}": free_port(socket.SOCK_STREAM) for service in SERVICES for kind in ("", ".grpc")}
+        self.ports = {f"{service}.port{kind}": free_port() for service in SERVICES for kind in ("", ".grpc")}
         self.endpoint = f"http://127.0.0.1:{self.ports['s3.port']}"
         self.process: subprocess.Popen[bytes] | None = None
 

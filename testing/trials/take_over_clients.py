@@ -1,13 +1,10 @@
 """Foreign programs with both addresses are moved from etcd to a keyspace and back, while they write."""
 
 import argparse
-import base64
 import glob
 import json
 import os
 import shutil
-import socket
-import ssl
 import subprocess
 import threading
 import time
@@ -15,8 +12,12 @@ import urllib.request
 from contextlib import ExitStack, suppress
 from typing import Any
 
-from rig.cluster import fetch, free_port
-from take_over_stage import UNANSWERED, New, Old, Store, Writer, require, running, succeeds, take_over, wait_for
+from rig.apiserver import MAPS, ApiError, ApiServer, version
+from rig.cluster import fetch, free_port, require
+from rig.gateway import UNANSWERED, decode
+from rig.processes import running
+from rig.writer import longest_gap
+from take_over_stage import CheckedWriter, New, Old, Store, succeeds, take_over, wait_for
 
 # Seconds without an acknowledged write at the switch, at most.
 PAUSE = 2
@@ -31,7 +32,7 @@ class Program:
 
     def __init__(self, arguments: argparse.Namespace, folder: str, urls: list[str], stack: ExitStack) -> None:
         self.arguments, self.folder, self.urls, self.stack = arguments, folder, urls, stack
-        self.port = free_port(socket.SOCK_STREAM)
+        self.port = free_port()
         self.seen: list[tuple[str, int]] = []
         self.watch_has_ended = False
 
@@ -43,7 +44,7 @@ class Program:
     def watch(self) -> None:
         raise NotImplementedError
 
-    def start(self, writer: Writer) -> None:
+    def start(self, writer: CheckedWriter) -> None:
         def watch() -> None:
             with suppress(*UNANSWERED):
                 self.watch()
@@ -74,7 +75,7 @@ class Client(Program):
         self.spawn(["etcdctl", "--endpoints", endpoints, "lease", "keep-alive", f"{lease:x}"])
         watch = ["etcdctl", "--endpoints", endpoints, "watch", "--prefix", "puts/", f"--rev={self.revision}", "-w", "json"]
         self.watcher = self.spawn(watch, stdout=subprocess.PIPE)
-        self.start(Writer("puts/", self.put, 0.05))
+        self.start(CheckedWriter("puts/", 0.05, self.put))
 
     def put(self, key: str, _: int) -> int | None:
         words = ["etcdctl", "--endpoints", f"127.0.0.1:{self.port}", "--command-timeout=1s", "put", key, "v", "-w", "json"]
@@ -84,7 +85,7 @@ class Client(Program):
     def watch(self) -> None:
         for line in self.watcher.stdout or []:
             for event in json.loads(line)["Events"] or []:
-                self.seen.append((base64.b64decode(event["kv"]["key"]).decode(), event["kv"]["mod_revision"]))
+                self.seen.append((decode(event["kv"]["key"]), event["kv"]["mod_revision"]))
 
 
 class Kubernetes(Program):
@@ -92,39 +93,22 @@ class Kubernetes(Program):
 
     name = "Kubernetes"
     PREFIX = "/registry/configmaps/default/"
-    MAPS = "/api/v1/namespaces/default/configmaps"
 
-    def begin(self) -> None:
-        subprocess.run(["openssl", "genrsa", "-out", "accounts.key", "2048"], cwd=self.folder, check=True, capture_output=True)
-        with open(os.path.join(self.folder, "tokens.csv"), "w") as tokens:
-            tokens.write('trial,admin,1,"system:masters"\n')
-        self.spawn([
-            self.arguments.apiserver, f"--etcd-servers={','.join(self.urls)}", "--cert-dir=kubernetes", "--bind-address=127.0.0.1",
-            "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none", f"--secure-port={self.port}", "--token-auth-file=tokens.csv",
-            "--service-account-issuer=trial", "--service-account-key-file=accounts.key", "--service-account-signing-key-file=accounts.key",
-            "--service-cluster-ip-range=10.96.0.0/16",
-        ])
-        certificate = os.path.join(self.folder, "kubernetes", "apiserver.crt")
-        wait_for("the API server has its certificate", lambda: ssl.create_default_context(cafile=certificate))
-        self.trust = ssl.create_default_context(cafile=certificate)
-        wait_for("the API server is ready", lambda: self.ask("/readyz").read() and self.ask("/api/v1/namespaces/default").read(), 300)
-        self.revision = json.load(self.ask(self.MAPS))["metadata"]["resourceVersion"]
-        self.start(Writer(self.PREFIX + "map-", self.put, 0.05))
-
-    def ask(self, path: str, body: object = None, timeout: float | None = 2) -> Any:
-        headers = {"Authorization": "Bearer trial", "Content-Type": "application/json"}
-        request = urllib.request.Request(f"https://127.0.0.1:{self.port}{path}", json.dumps(body).encode() if body else None, headers)
-        return urllib.request.urlopen(request, timeout=timeout, context=self.trust)
+    def begin(self, cluster: New) -> None:
+        server = self.stack.enter_context(ApiServer(cluster, endpoints=self.urls, command=[self.arguments.apiserver]))
+        wait_for("the API server is ready", server.is_ready, 300)
+        self.client = server.with_timeout(2)
+        self.listed = server.call("GET", MAPS)
+        self.start(CheckedWriter(self.PREFIX + "map-", 0.05, self.put))
 
     def put(self, key: str, _: int) -> int | None:
         try:
-            made = json.load(self.ask(self.MAPS, {"metadata": {"name": key.removeprefix(self.PREFIX)}}))
-            return int(made["metadata"]["resourceVersion"])
-        except UNANSWERED:
+            return version(self.client.call("POST", MAPS, {"metadata": {"name": key.removeprefix(self.PREFIX)}}))
+        except (*UNANSWERED, ApiError):
             return None
 
     def watch(self) -> None:
-        for line in self.ask(f"{self.MAPS}?watch=1&resourceVersion={self.revision}", timeout=None):
+        for line in self.client.with_timeout(None).watch_config_maps(self.listed):
             event = json.loads(line)
             if event["type"] == "ADDED":
                 metadata = event["object"]["metadata"]
@@ -139,7 +123,7 @@ class Patroni(Program):
     def begin(self) -> None:
         home = os.path.join(self.folder, "patroni")
         shutil.copytree(self.arguments.patroni, os.path.join(home, "packages"))
-        rest, database = f"127.0.0.1:{self.port}", f"127.0.0.1:{free_port(socket.SOCK_STREAM)}"
+        rest, database = f"127.0.0.1:{self.port}", f"127.0.0.1:{free_port()}"
         settings = {
             "scope": "trial", "name": "one", "restapi": {"listen": rest, "connect_address": rest},
             "etcd3": {"hosts": [url.removeprefix("http://") for url in self.urls]},
@@ -187,9 +171,9 @@ def judge(title: str, since: float, store: Store, programs: list[Program], patro
         program.writer.goes_on()
         program.writer.check(store)
         program.check_watch(store)
-        pause = program.writer.longest_pause(since)
+        pause = longest_gap(program.writer.times, since)
         print(f"  {program.name}: {len(program.writer.times)} writes, none lost or doubled, no hole in the watch; longest pause {pause:.2f} s")
-    return max(program.writer.longest_pause(since) for program in programs)
+    return max(longest_gap(program.writer.times, since) for program in programs)
 
 
 def run(arguments: argparse.Namespace) -> None:
@@ -201,7 +185,7 @@ def run(arguments: argparse.Namespace) -> None:
         given = (arguments, synod.folder, old.urls() + new.urls(), stack)
         patroni, kubernetes, client = Patroni(*given), Kubernetes(*given), Client(*given)
         patroni.begin()
-        kubernetes.begin()
+        kubernetes.begin(synod)
         client.begin(old)
         programs, lock = [kubernetes, client], old.keys("/service/trial/leader")
         for program in programs:
@@ -209,7 +193,7 @@ def run(arguments: argparse.Namespace) -> None:
 
         since = time.monotonic()
         print(succeeds(take_over(arguments, etcd.clients, synod.pages, "orders", "--switch")), end="")
-        etcd.kill()
+        etcd.kill(*range(etcd.members))
         pause = judge("to Synod", since, new, programs, patroni, lock)
 
         # It demotes its primary if the restore takes longer than its `retry_timeout`.

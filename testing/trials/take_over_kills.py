@@ -12,8 +12,9 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 
-from rig.cluster import free_port
-from take_over_stage import New, Old, Store, Writer, require, running, take_over, wait_for
+from rig.cluster import free_port, require
+from rig.processes import running
+from take_over_stage import CheckedWriter, New, Old, Store, take_over, wait_for
 
 # Each case has a keyspace, which the header `Host` names.
 DOMAIN = "synod.example"
@@ -66,7 +67,7 @@ class Line:
         self.trap = trap
         self.whole = threading.Event()
         self.whole.set()
-        self.ports = [free_port(socket.SOCK_STREAM) for _ in targets]
+        self.ports = [free_port() for _ in targets]
         for port, target in zip(self.ports, targets, strict=True):
             threading.Thread(target=self.accept, args=(socket.create_server(("127.0.0.1", port)), target), daemon=True).start()
 
@@ -115,8 +116,7 @@ class Stage:
         if fault in ("old leader", "new leader"):
             cluster = self.old if fault == "old leader" else self.new
             leader = self.old.leader() if cluster is self.old else self.new.keyspace(name)["leader"] - 1
-            cluster.processes[leader].kill()
-            cluster.processes[leader].wait()
+            cluster.kill(leader)
             later.callback(cluster.restart, leader)
         elif fault.startswith("line"):
             line = self.to_etcd if fault == "line to etcd" else self.to_synod
@@ -140,8 +140,8 @@ class Stage:
         old, new = Store(self.old.clients), Store(self.new.clients, f"{name}.{DOMAIN}")
         lease = int(old.call("lease/grant", {"TTL": 300})["ID"])
         require(old.put(f"{name}-leased", lease=lease, timeout=10), "the old etcd takes no writes")
-        first = Writer(f"{name}/a", old.put, 0.02)
-        second = Writer(f"{name}/b", lambda key, turn: (new if turn % 2 else old).put(key, turn), 0.02)
+        first = CheckedWriter(f"{name}/a", 0.02, old.put)
+        second = CheckedWriter(f"{name}/b", 0.02, lambda key, turn: (new if turn % 2 else old).put(key, turn))
         with first, second:
             self.trap.set(moment)
             with ExitStack() as later, running(self.command(name, "--switch", "--yes")) as command:

@@ -13,8 +13,9 @@ from contextlib import contextmanager
 from typing import Any
 
 from rig import generator
-from rig.cluster import Cluster, Synod
-from take_over_stage import New, Old, Store, require, running, succeeds, take_over, wait_for
+from rig.cluster import Cluster, Synod, require
+from rig.processes import running
+from take_over_stage import New, Old, Store, succeeds, take_over, wait_for
 
 VALUE = 2000
 # Seconds of each measurement.

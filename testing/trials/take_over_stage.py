@@ -1,39 +1,20 @@
 """What the trials of `synod take-over` share: both clusters, the command, and writers that remember their acknowledgements."""
 
 import argparse
-import base64
-import http.client
 import itertools
-import json
 import os
 import shutil
-import socket
 import subprocess
-import threading
-import time
-import urllib.request
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from rig.cluster import Etcd, Failed, Synod, fetch, free_port
+from rig.cluster import Etcd, Failed, Synod, fetch, free_port, require
+from rig.gateway import UNANSWERED, call, decode, encode
 from rig.polling import Poller
-
-# What a server that is down, or refuses, causes.
-UNANSWERED = (OSError, ValueError, http.client.HTTPException)
-
-
-def require(holds: object, otherwise: str) -> None:
-    if not holds:
-        raise Failed(otherwise)
-
+from rig.processes import running
+from rig.writer import Writer
 
 wait_for = Poller(timeout_seconds=90, retried=UNANSWERED, failure=Failed)
-
-
-def encoded(text: str) -> str:
-    return base64.b64encode(text.encode()).decode()
 
 
 @dataclass
@@ -44,20 +25,18 @@ class Store:
     host: str = "127.0.0.1"
 
     def call(self, path: str, body: dict[str, Any], member: int = 0, timeout: float = 10) -> Any:
-        url = f"http://127.0.0.1:{self.ports[member % len(self.ports)]}/v3/{path}"
-        with urllib.request.urlopen(urllib.request.Request(url, json.dumps(body).encode(), {"Host": self.host}), timeout=timeout) as answer:
-            return json.load(answer)
+        return call(self.urls()[member % len(self.ports)], path, body, self.host, timeout)
 
     def put(self, key: str, member: int = 0, lease: int = 0, timeout: float = 1) -> int | None:
         """The revision, if the write was acknowledged."""
         try:
-            return int(self.call("kv/put", {"key": encoded(key), "lease": lease}, member, timeout)["header"]["revision"])
+            return int(self.call("kv/put", {"key": encode(key), "lease": lease}, member, timeout)["header"]["revision"])
         except UNANSWERED:
             return None
 
     def keys(self, prefix: str) -> dict[str, Any]:
-        found = self.call("kv/range", {"key": encoded(prefix), "range_end": encoded(prefix + "~")})
-        return {base64.b64decode(kv["key"]).decode(): kv for kv in found.get("kvs", [])}
+        found = self.call("kv/range", {"key": encode(prefix), "range_end": encode(prefix + "~")})
+        return {decode(kv["key"]): kv for kv in found.get("kvs", [])}
 
     def urls(self) -> list[str]:
         return [f"http://127.0.0.1:{port}" for port in self.ports]
@@ -71,14 +50,9 @@ class Old(Etcd):
         except UNANSWERED:
             return False
 
-    def kill(self) -> None:
-        for process in self.processes:
-            process.kill()
-            process.wait()
-
     def restore(self, backup: str) -> None:
         """Starts all members anew from a backup, at the same addresses."""
-        self.kill()
+        self.kill(*range(self.members))
         etcdutl = os.path.join(os.path.dirname(self.arguments.etcd), "etcdutl")
         commands, restores = [], []
         for process in self.processes:
@@ -97,7 +71,7 @@ class New(Synod):
     """Nodes with a port for the keyspace `orders`."""
 
     def start(self) -> None:
-        self.orders = [free_port(socket.SOCK_STREAM) for _ in range(self.members)]
+        self.orders = [free_port() for _ in range(self.members)]
         super().start()
 
     def more(self, index: int) -> list[str]:
@@ -128,48 +102,10 @@ def succeeds(command: subprocess.Popen[str], seconds: float = 120) -> str:
     return text
 
 
-@contextmanager
-def running(process: subprocess.Popen[Any]) -> Iterator[subprocess.Popen[Any]]:
-    try:
-        yield process
-    finally:
-        process.kill()
-        process.wait()
-
-
-class Writer:
-    """Writes one new key after the other while the `with` block lasts. `put` returns the revision of an acknowledged write."""
-
-    def __init__(self, prefix: str, put: Callable[[str, int], int | None], pause: float) -> None:
-        self.prefix, self.put, self.pause = prefix, put, pause
-        self.acknowledged: dict[str, int] = {}
-        self.times: list[float] = []
-        self.stop = threading.Event()
-        self.thread = threading.Thread(target=self.write)
-
-    def __enter__(self) -> "Writer":
-        self.thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.stop.set()
-        self.thread.join()
-
-    def write(self) -> None:
-        for number in itertools.count():
-            if self.stop.wait(self.pause):
-                return
-            key = f"{self.prefix}{number}"
-            if (revision := self.put(key, number)) is not None:
-                self.acknowledged[key] = revision
-                self.times.append(time.monotonic())
-
+class CheckedWriter(Writer):
     def goes_on(self, writes: int = 10) -> None:
         wanted = len(self.times) + writes
         wait_for(f"writes of {self.prefix} are acknowledged", lambda: len(self.times) >= wanted)
-
-    def longest_pause(self, since: float = 0) -> float:
-        return max(later - earlier for earlier, later in itertools.pairwise(self.times) if later > since)
 
     def check(self, store: Store) -> None:
         """Each acknowledged write is in the store, once, with its revision."""

@@ -46,6 +46,7 @@ from regions import IRELAND, REGIONS, TOKYO, VIRGINIA, Far, FarEtcd, FarSynod
 from results import Cell, Figures, Results, machine
 from rig import peer
 from rig.cluster import Failed
+from options import add_cluster_options
 
 PLACES = {"virginia": VIRGINIA, "ireland": IRELAND}
 CONTROLS = ("cubic", "bbr")
@@ -173,10 +174,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--check", action="store_true", help="only show what the links do to plain streams from Virginia to Ireland")
     parser.add_argument("--mebibytes", type=int, default=1024, help="what `copy` copies")
     parser.add_argument("--rounds", type=int, default=1, help="the table has their medians and ranges")
-    parser.add_argument("--system", default="majority", help="Synod's quorum system")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of Synod's nodes")
-    parser.add_argument("--dir", default=".", help="where data folders are made: choose the disk to measure")
-    parser.add_argument("--keep", action="store_true", help="keep data and logs")
+    add_cluster_options(parser)
     arguments = parser.parse_args()
     for name, least in (("loss", 0), ("mbit", 0.1)):
         if any(not least <= value < math.inf for value in getattr(arguments, name)) or max(arguments.loss) > 100:

@@ -2,20 +2,20 @@
 
 import argparse
 import contextlib
+import copy
 import itertools
-import json
 import statistics
-import subprocess
 import time
 from collections.abc import Iterator
 
 from kube_apiserver import EVENTS, LEASES, Controllers
 from network import Line, Network
 from regions import IRELAND, REGIONS, VIRGINIA, Far
-from restore_kubernetes import MAPS, ApiServer
 from restore_nodes import require, wait_until
 from results import machine
+from rig.apiserver import MAPS, ApiServer
 from rig.cluster import Failed
+from rig.initialized import Initialized
 
 PORTS = {"default": 2379, "events": 2479, "leases": 2579}
 ADMIN_PORT = 7480
@@ -26,40 +26,31 @@ RESOURCES: dict[str, dict[str, object]] = {MAPS: {}, EVENTS: {"involvedObject": 
 CREATES_PER_RESOURCE = 60
 
 
-class Datastore(Far):
+class Datastore(Far, Initialized):
     """Nodes from `synod init`, with client certificates and ports for the guide's keyspaces."""
 
-    name = "synod"
+    name = "example"
 
     def start(self) -> None:
-        nodes = [f"--node={host},{region},{zone}" for host, region, zone in zip(self.hosts, self.regions, self.names, strict=True)]
-        self.run_once([self.arguments.generator, "init", "example", "--tls", *nodes])
-        self.run_once([self.arguments.generator, "certs", "client", "--dir=example/ca", "--cluster=example", "--name=apiserver"])
+        self.pages = [ADMIN_PORT] * self.members
+        self.initialize(self.names)
+        self.synod("certs", "client", "--dir=example/ca", "--cluster=example", "--name=apiserver")
         settings = [
             f"listen.keyspaces=events=0.0.0.0:{PORTS['events']},leases=0.0.0.0:{PORTS['leases']}", "timing.watch_progress_interval=5s",
-            f"client_tls.trusted_ca_file={self.folder}/{CA}", "client_tls.client_cert_auth=true", *self.arguments.set,
+            f"client_tls.trusted_ca_file={self.folder}/{CA}", "client_tls.client_cert_auth=true",
         ]
-        for node in range(1, self.members + 1):
-            start = [self.arguments.generator, "start", f"--settings=example/n{node}/synod.toml", "--bootstrap"]
-            self.spawn(start + [f"--set={setting}" for setting in settings])
-
-    def administer(self, *words: str) -> str:
-        endpoints = ",".join(f"https://{host}:{ADMIN_PORT}" for host in self.hosts)
-        environment = {"SYNOD_ENDPOINTS": endpoints, "SYNOD_CLI_TOKEN_FILE": "example/admin.token", "ETCDCTL_CACERT": CA}
-        done = subprocess.run([self.arguments.generator, *words], cwd=self.folder, env=environment, capture_output=True, text=True, timeout=120)
-        if done.returncode != 0:
-            raise Failed(f"synod {' '.join(words)} failed: {done.stderr.strip()}")
-        return done.stdout
+        for index in range(self.members):
+            self.spawn(self.start_command(index, *settings))
 
     def ready(self) -> bool:
         with contextlib.suppress(Failed):
-            self.administer("status", "--check")
+            self.synod("status", "--check")
             return True
         return False
 
     def leaders(self) -> dict[str, int]:
         """The index of the leader of each keyspace that has one."""
-        keyspaces = json.loads(self.administer("keyspace", "list", "--output=json"))
+        keyspaces = self.query("keyspace", "list")
         return {keyspace["name"]: keyspace["leader"] - 1 for keyspace in keyspaces if keyspace["leader"]}
 
     def is_led_from_home(self) -> bool:
@@ -76,7 +67,8 @@ def api_server(cluster: Datastore, members: list[int]) -> Iterator[Controllers]:
         f"--etcd-servers-overrides=/events#{';'.join(urls['events'])},coordination.k8s.io/leases#{';'.join(urls['leases'])}",
     ]
     network, host = cluster.network, VIRGINIA.hosts[0]
-    with contextlib.closing(ApiServer(cluster, flags, urls["default"], network.addresses[host], network.at(host))) as server:
+    command = [*network.at(host), "kube-apiserver"]
+    with ApiServer(cluster, flags, urls["default"], network.addresses[host], command) as server:
         wait_until("the API server is ready", server.is_ready)
         wait_until("Virginia leads all keyspaces", cluster.is_led_from_home)
         yield Controllers(server)
@@ -108,9 +100,9 @@ def measure(client: Controllers, label: str) -> float:
 def run_trial(arguments: argparse.Namespace, line: Line) -> bool:
     with Network(REGIONS, line) as network, Datastore(arguments, network) as cluster:
         for name in ("events", "leases"):
-            cluster.administer("keyspace", "create", name, f"--home={VIRGINIA.name}")
+            cluster.synod("keyspace", "create", name, f"--home={VIRGINIA.name}")
         for name in PORTS:
-            cluster.administer("keyspace", "goal", name, "--survive=zone", f"--home={VIRGINIA.name}", "--accept-risk=one-region")
+            cluster.synod("keyspace", "goal", name, "--survive=zone", f"--home={VIRGINIA.name}", "--accept-risk=one-region")
         print(f"\n{machine()}; {line.mbit:g} Mbit/s, {line.loss:g} % loss; milliseconds for a create\n")
         print("| endpoints | ConfigMap, median | Event | Lease | all, p90 |\n|---|---|---|---|---|")
         with api_server(cluster, [cluster.members_in(region)[0] for region in REGIONS]) as client:
@@ -127,6 +119,8 @@ def run_trial(arguments: argparse.Namespace, line: Line) -> bool:
 
 
 def run(arguments: argparse.Namespace) -> int:
+    arguments = copy.copy(arguments)
+    arguments.synod = arguments.generator
     trials = itertools.product(range(arguments.rounds), arguments.mbit, arguments.loss)
     held = [run_trial(arguments, Line(mbit, loss, arguments.queue)) for _, mbit, loss in trials]
     return 0 if all(held) else 1

@@ -6,15 +6,14 @@
 
 import argparse
 import json
-import os
 import subprocess
 import sys
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
-from kubernetes import Kubernetes, Object, ApiError, Store, wait_for
+from rig.apiserver import ApiError, ApiServer, standalone, wait_for
+from rig.gateway import Object
 
 DEPLOY = Path(__file__).resolve().parents[2]
 RESOURCES = "/apis/synod.dev/v1alpha1/namespaces/synod"
@@ -69,15 +68,15 @@ PERMISSIONS = [
 ]
 
 
-def command_errors(kubernetes: Kubernetes, line: str) -> Iterator[str]:
+def command_errors(kubernetes: ApiServer, line: str) -> Iterator[str]:
     """Yields the stderr of a command that fails or warns, for example about a pod that violates the `restricted` Pod Security Standard."""
-    environment = {"PATH": os.environ["PATH"], "HOME": str(kubernetes.directory), "KUBECONFIG": str(kubernetes.kubeconfig)}
+    environment = kubernetes.kubectl_environment()
     done = subprocess.run(["bash", "-o", "pipefail", "-c", line], cwd=DEPLOY, env=environment, capture_output=True, text=True)
     if done.returncode != 0 or "Warning" in done.stderr:
         yield f"{line}: {done.stderr.strip()}"
 
 
-def rejection(kubernetes: Kubernetes, method: str, path: str, body: Object) -> str:
+def rejection(kubernetes: ApiServer, method: str, path: str, body: Object) -> str:
     try:
         kubernetes.call(method, path, body)
     except ApiError as error:
@@ -89,7 +88,7 @@ def resource(kind: str, name: str, spec: Object) -> Object:
     return {"apiVersion": "synod.dev/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec}
 
 
-def objects_are_accepted(kubernetes: Kubernetes) -> Iterator[str]:
+def objects_are_accepted(kubernetes: ApiServer) -> Iterator[str]:
     dry_run = "kubectl apply --server-side --dry-run=server --validate=strict -f"
     store = "helm -n synod template synod chart --set operator=true,backup.schedule=@daily,storage.preset=aws"
     yield from command_errors(kubernetes, "kubectl apply --server-side -f base/namespace.yaml")
@@ -100,7 +99,7 @@ def objects_are_accepted(kubernetes: Kubernetes) -> Iterator[str]:
     yield from command_errors(kubernetes, "helm -n synod install synod-operator operator/chart")
 
 
-def resources_are_checked(kubernetes: Kubernetes) -> Iterator[str]:
+def resources_are_checked(kubernetes: ApiServer) -> Iterator[str]:
     for kind, spec in (("SynodCluster", CLUSTER), ("SynodKeyspace", KEYSPACE)):
         path = f"{RESOURCES}/{kind.lower()}s"
         wait_for(f"the kind {kind}", partial(kubernetes.find, path))
@@ -113,7 +112,7 @@ def resources_are_checked(kubernetes: Kubernetes) -> Iterator[str]:
             yield f"a keyspace may be named {name}"
 
 
-def permissions_are_minimal(kubernetes: Kubernetes) -> Iterator[str]:
+def permissions_are_minimal(kubernetes: ApiServer) -> Iterator[str]:
     for verb, group, plural, namespace, wanted in PERMISSIONS:
         about = {"verb": verb, "group": group, "resource": plural, "namespace": namespace, "name": "synod"}
         question = {"user": OPERATOR, "resourceAttributes": about}
@@ -125,19 +124,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--synod", required=True, type=lambda path: Path(path).resolve())
     synod = parser.parse_args().synod
-    with TemporaryDirectory(prefix="synod-dry-run-") as directory:
-        store = Store(Path(directory, "store"), synod)
-        processes = [store.process]
-        try:
-            kubernetes = Kubernetes(Path(directory, "kubernetes"), store)
-            processes += kubernetes.processes
-            kubernetes.wait()
-            version = kubernetes.call("GET", "/version")["gitVersion"]
-            faults = list(objects_are_accepted(kubernetes)) or [*resources_are_checked(kubernetes), *permissions_are_minimal(kubernetes)]
-        finally:
-            for process in processes:
-                process.kill()
-                process.wait()
+    with standalone(synod) as kubernetes:
+        version = kubernetes.call("GET", "/version")["gitVersion"]
+        faults = list(objects_are_accepted(kubernetes)) or [*resources_are_checked(kubernetes), *permissions_are_minimal(kubernetes)]
     for fault in faults:
         print(fault, file=sys.stderr)
     print(f"API server {version}: charts and manifests, {len(REJECTIONS)} bad resources, the operator's permissions: {len(faults)} faults")

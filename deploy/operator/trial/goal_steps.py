@@ -2,7 +2,8 @@
 
 import json
 
-from kubernetes import Object, wait_for
+from rig.apiserver import wait_for
+from rig.gateway import Object
 from world import CLUSTER, REGIONS, RESOURCES, World
 
 KEYSPACES = f"{RESOURCES}/default/synodkeyspaces"

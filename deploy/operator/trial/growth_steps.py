@@ -2,8 +2,9 @@
 
 from collections import Counter
 
-from kubernetes import Object, wait_for
 from recovery_steps import KEYSPACES, ORDERS, STATUS_PATHS, create_resource
+from rig.apiserver import wait_for
+from rig.gateway import Object
 from world import OPERATOR, RESOURCES, Layout, World, block
 
 REGION = "local"

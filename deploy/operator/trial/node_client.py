@@ -5,7 +5,7 @@ import ssl
 import urllib.request
 from pathlib import Path
 
-from kubernetes import Object
+from rig.gateway import Object
 
 
 class NodeClient:

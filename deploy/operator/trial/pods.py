@@ -4,7 +4,8 @@ import threading
 import time
 from dataclasses import dataclass
 
-from kubernetes import ApiClient, ApiError, Object
+from rig.apiserver import ApiClient, ApiError
+from rig.gateway import Object
 
 PODS = "/api/v1/namespaces/synod/pods"
 POLL_SECONDS = 1

@@ -4,7 +4,8 @@ import re
 import time
 
 import writers
-from kubernetes import Object, wait_for
+from rig.apiserver import wait_for
+from rig.gateway import Object
 from world import OPERATOR, RESOURCES, Layout, World, block
 
 GUIDE = "docs/operating/two-datacentres.md"

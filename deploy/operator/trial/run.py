@@ -15,8 +15,9 @@ from pathlib import Path
 
 from growth_steps import ONE_CLUSTER
 from recovery_steps import TWO_SITES
+from rig.repository import ROOT
 from steps import SCENARIOS
-from world import ADOPTED, NEW, OLD, OPERATOR, RIG, ROOT, THREE_REGIONS, Layout, World
+from world import ADOPTED, NEW, OLD, OPERATOR, RIG, THREE_REGIONS, Layout, World
 
 # The slower scenario takes about half an hour on two CPUs.
 LIFETIME_SECONDS = 7200

@@ -10,11 +10,12 @@ from contextlib import contextmanager
 import writers
 from goal_steps import keep_manual_goal, report_failing_backup, set_goals, shrink_under_goal
 from growth_steps import change_to_grid, grow_to_six, install_three_nodes, shrink_to_three
-from kubernetes import wait_for
 from pods import PODS
 from recovery_steps import install_two_sites, recover, rejoin, return_fenced
+from rig.apiserver import wait_for
+from rig.repository import ROOT
 from tenant_steps import CREATE_PORTS, TLS_VALUES, connect_tenant, issue_certificate, replace_ca, rotate_password, store_certificate, use_named_token
-from world import ADOPTED, CLUSTER, NEW, REGIONS, RESOURCES, ROOT, World, block
+from world import ADOPTED, CLUSTER, NEW, REGIONS, RESOURCES, World, block
 
 CLAIMS = "/api/v1/namespaces/synod/persistentvolumeclaims"
 RELEASE = "3a7ed714"

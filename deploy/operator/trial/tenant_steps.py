@@ -5,8 +5,8 @@ import time
 from base64 import b64decode
 
 from goal_steps import synod
-from kubernetes import wait_for
 from node_client import NODES
+from rig.apiserver import wait_for
 from world import REGIONS, RESOURCES, World, block
 
 KEYSPACE = f"{RESOURCES}/shop/synodkeyspaces/carts"

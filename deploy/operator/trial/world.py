@@ -1,7 +1,6 @@
 """The regions under test, and a shell for the manual's commands."""
 
 import os
-import re
 import shutil
 import subprocess
 import time
@@ -9,12 +8,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from kubernetes import ApiClient, Object, wait_for
 from node_client import NODES
 from pods import PodTracker
+from rig.apiserver import ApiClient, wait_for
+from rig.gateway import Object
+from rig.repository import ROOT, manual
 from writers import Writers
 
-ROOT = Path(__file__).resolve().parents[3]
 RIG = ROOT / "deploy/test/kubernetes/cluster"
 MANUAL = "docs/operating/operator.md"
 REGIONS = ["us-east-1", "eu-west-1", "ap-northeast-1"]
@@ -39,10 +39,7 @@ THREE_REGIONS = Layout(REGIONS, machines=3)
 
 def block(words: str, page: str = MANUAL) -> str:
     """The only code block of a page that contains these words."""
-    blocks = re.findall(r"^```\w*\n(.*?)^```$", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
-    found = [text for text in blocks if words in text]
-    assert len(found) == 1, f"{page} has {len(found)} blocks with {words!r}"
-    return str(found[0])
+    return manual(page, words)
 
 
 class World:
@@ -142,15 +139,15 @@ class World:
 
     def run_step(self, step: Callable[["World"], str]) -> None:
         """Runs a step, then checks that every write that was ever acknowledged is still there."""
-        begun, had_writes = time.monotonic(), bool(self.writers.acknowledged)
+        begun, had_writes = time.monotonic(), bool(self.writers.times)
         try:
             summary = step(self)
-            before = len(self.writers.acknowledged)
-            wait_for("writes continue", lambda: len(self.writers.acknowledged) > before + 10)
+            before = len(self.writers.times)
+            wait_for("writes continue", lambda: len(self.writers.times) > before + 10)
         except (AssertionError, TimeoutError):
             self.print_state()
             raise
-        pause = self.writers.longest_pause(begun if had_writes else self.writers.acknowledged[0][0])
+        pause = self.writers.longest_pause(begun if had_writes else self.writers.times[0])
         took = time.monotonic() - begun
         (lost,) = wait_for("the writes are read back", lambda: [self.writers.lost(self.node())])
         assert not lost, f"{len(lost)} acknowledged writes are lost, such as {min(lost)}"

@@ -3,7 +3,8 @@
 import re
 import time
 
-from harness import CHART_MANUAL, NODES, UPGRADE, Harness, Step, manual, wait_for
+from harness import CHART_MANUAL, NODES, UPGRADE, Harness, Step, wait_for
+from rig.repository import manual
 
 CERTIFICATES_MANUAL = "docs/operating/certificates-kubernetes.md"
 # The lifetime of the certificates that expire, in seconds. The nodes must load them within this time.

@@ -4,7 +4,8 @@ import json
 import shutil
 import subprocess
 
-from harness import CHART_MANUAL, CLUSTER, ROLLOUT, UPGRADE, Harness, Step, manual, wait_for
+from harness import CHART_MANUAL, CLUSTER, ROLLOUT, UPGRADE, Harness, Step, wait_for
+from rig.repository import manual
 
 DRILL_MANUAL = "docs/operating/restore-drill.md"
 S3_IMAGE = "localhost/seaweedfs:1"

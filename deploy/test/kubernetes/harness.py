@@ -1,9 +1,8 @@
-"""Helpers for the steps of scenario.py: a shell that reaches the cluster, the manuals' commands, and a client that writes."""
+"""Helpers for the steps of scenario.py: a shell that reaches the cluster, and a client that writes."""
 
 import contextlib
 import json
 import os
-import re
 import signal
 import subprocess
 import time
@@ -16,7 +15,6 @@ from typing import Any
 from rig.polling import Poller
 
 CLUSTER = Path(__file__).resolve().with_name("cluster")
-ROOT = CLUSTER.parents[3]
 NODES = "--selector app.kubernetes.io/name=synod"
 CHART_MANUAL = "deploy/chart/README.md"
 IMAGE, OLD_IMAGE = "registry.example.com/synod:0.6.0", "registry.example.com/synod:released"
@@ -32,14 +30,6 @@ while sleep 0.5; do
     {etcdctl} --dial-timeout 1s --command-timeout 2s put load/$number x >/dev/null 2>&1 && echo load/$number $(date +%s)
 done
 """
-
-
-def manual(page: str, words: str) -> str:
-    """The one code block of a page that contains these words."""
-    blocks: list[str] = re.findall(r"^```[^\n]*\n(.*?)^```$", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
-    (block,) = [block for block in blocks if words in block]
-    return block
-
 
 wait_for = Poller(timeout_seconds=300, interval_seconds=1)
 

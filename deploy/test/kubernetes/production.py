@@ -3,8 +3,8 @@
 import json
 import time
 
-from harness import CHART_MANUAL, CLUSTER, IMAGE, OLD_IMAGE, ROLLOUT, UPGRADE, Harness, Step, manual, wait_for
-from last_release import released_deploy
+from harness import CHART_MANUAL, CLUSTER, IMAGE, OLD_IMAGE, ROLLOUT, UPGRADE, Harness, Step, wait_for
+from rig.repository import manual, released_deploy
 
 SYNOD = "kubectl -n synod exec synod-0 -- /usr/bin/synod"
 COMMIT_0_3_0 = "b010ee19"

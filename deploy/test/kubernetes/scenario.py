@@ -16,13 +16,11 @@ import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
-
 import certificates
 import continuous_backup
 import production
-from harness import CHART_MANUAL, CLUSTER, IMAGE, NODES, OLD_IMAGE, ROLLOUT, ROOT, UPGRADE, Harness, Step, manual, wait_for
-from last_release import released_deploy
+from harness import CHART_MANUAL, CLUSTER, IMAGE, NODES, OLD_IMAGE, ROLLOUT, UPGRADE, Harness, Step, wait_for
+from rig.repository import ROOT, manual, released_deploy
 
 RESTORE_MANUAL = "docs/operating/restore.md"
 # Limits in seconds: for stopping a cluster, for a hung node to be ready again, and for writes to resume after a machine dies.

@@ -4,7 +4,7 @@ import re
 import subprocess
 from functools import partial
 
-from rig import (
+from machines import (
     DEAD_NAME_SERVER,
     NAME_SERVER,
     Cluster,

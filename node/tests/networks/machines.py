@@ -5,9 +5,11 @@ import shutil
 import socket
 import subprocess
 import threading
-import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+
+from rig import processes
+from rig.polling import Poller
 
 TIMEOUT = 90
 NAME_SERVER, DEAD_NAME_SERVER = "10.0.0.53", "10.0.0.54"
@@ -84,13 +86,7 @@ def start_name_servers(addresses_of, servers=(NAME_SERVER,)):
     threading.Thread(target=serve, daemon=True).start()
 
 
-def until(what, ask):
-    """Polls until `ask` returns a true value, and returns that value."""
-    deadline = time.monotonic() + TIMEOUT
-    while not (result := ask()):
-        assert time.monotonic() < deadline, f"not within {TIMEOUT} s: {what}"
-        time.sleep(0.3)
-    return result
+until = Poller(TIMEOUT, interval_seconds=0.3)
 
 
 class Cluster:
@@ -111,16 +107,11 @@ class Cluster:
                 f"--bootstrap={self.deadline}",
                 "--set=storage.reserve_bytes=16MiB",
             ]
-            with open(f"n{node}.log", "a") as log:
-                self.processes[node] = subprocess.Popen(
-                    [*enter(node).split(), self.synod, "start", *options], stdout=log, stderr=log
-                )
+            command = [*enter(node).split(), self.synod, "start", *options]
+            self.processes[node] = processes.start(command, Path(f"n{node}.log"))
 
     def kill(self, *nodes):
-        for node in nodes:
-            process = self.processes.pop(node)
-            process.kill()
-            process.wait()
+        processes.kill(*map(self.processes.pop, nodes))
 
     def wipe(self, node):
         shutil.rmtree(f"shop/n{node}/data")
