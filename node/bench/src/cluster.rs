@@ -9,8 +9,7 @@ use h2::client::SendRequest;
 use proto::etcdserverpb::{MemberListRequest, MemberListResponse, StatusRequest, StatusResponse};
 use settings::normalize::host_and_port;
 
-use super::connection::{CallError, Connection, WINDOW_BYTES, handshake};
-use super::workload::frame;
+use super::connection::{CallError, Connection, WINDOW_BYTES, frame, handshake};
 
 /// The timeout for status and member list requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,26 +5,33 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use client::connection::{self, Endpoint, login};
 use h2::client::SendRequest;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, TE};
 use http::{Method, Request, Uri, Version};
 use percent_encoding::percent_decode;
 use prost::Message;
+use thiserror::Error;
 
 use super::cluster::EndpointPool;
 
 /// How long to wait before a broken connection is opened again.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 /// The HTTP/2 flow-control window. It is large enough that it never limits the clients of this benchmark.
-pub(super) const WINDOW_BYTES: u32 = 4 << 20;
+pub const WINDOW_BYTES: u32 = 4 << 20;
 
 /// A call failed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum CallError {
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("{}", self.label())]
+pub enum CallError {
     /// The server responded with an error status.
-    Status { code: u32, message: String },
+    Status {
+        /// The gRPC code.
+        code: u32,
+        /// The server's message.
+        message: String,
+    },
     /// The connection failed.
     Broken(String),
     /// The call timed out.
@@ -138,8 +145,8 @@ impl Connection {
     }
 }
 
-/// Opens a connection with a flow-control window of `window` bytes.
-pub(super) async fn handshake(endpoint: &str, window: u32) -> Result<SendRequest<Bytes>, CallError> {
+/// Opens a connection with a flow-control window of `window` bytes. A task of the current `LocalSet` drives it.
+pub async fn handshake(endpoint: &str, window: u32) -> Result<SendRequest<Bytes>, CallError> {
     let broken = |what: &str, error: &dyn std::fmt::Display| CallError::Broken(format!("{what} {endpoint}: {error}"));
     let parsed = parse_endpoint(endpoint)?;
     let stream = connection::dial(&parsed, CONNECT_TIMEOUT).await;
@@ -198,59 +205,74 @@ impl ClientHandle<'_> {
         frame: Bytes,
         timeout: Duration,
     ) -> Result<T, CallError> {
-        let received = self.exchange_with_timeout(path, frame, timeout).await?;
-        T::decode(received).map_err(|error| CallError::Broken(format!("cannot decode the response: {error}")))
+        decode(self.exchange_with_timeout(path, frame, timeout).await?)
     }
 
     async fn exchange_with_timeout(&mut self, path: &str, frame: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
-        let answered = tokio::time::timeout(timeout, self.exchange(path, frame)).await;
-        answered.unwrap_or(Err(CallError::TimedOut))
-    }
-
-    async fn exchange(&mut self, path: &str, frame: Bytes) -> Result<Bytes, CallError> {
-        poll_fn(|cx| self.sender.poll_ready(cx))
-            .await
-            .map_err(|error| broken(&error))?;
         let request = request(&self.connection.endpoint.borrow(), path)?;
-        let (response, mut body) = self
-            .sender
-            .send_request(request, false)
-            .map_err(|error| broken(&error))?;
-        body.send_data(frame, true).map_err(|error| broken(&error))?;
-        let response = response.await.map_err(|error| broken(&error))?;
-        if let Some(error) = status(response.headers()) {
-            return error.map_or_else(
-                || Err(CallError::Broken("a response without a message".to_owned())),
-                Err,
-            );
-        }
-        if response.status() != http::StatusCode::OK {
-            return Err(CallError::Broken(format!("HTTP status {}", response.status())));
-        }
-        let mut body = response.into_body();
-        let mut received = BytesMut::new();
-        while let Some(chunk) = body.data().await {
-            let chunk = chunk.map_err(|error| broken(&error))?;
-            // Fails only if the stream has ended, which the next read reports.
-            let _ = body.flow_control().release_capacity(chunk.len());
-            received.extend_from_slice(&chunk);
-        }
-        let trailers = body
-            .trailers()
-            .await
-            .map_err(|error| broken(&error))?
-            .unwrap_or_default();
-        match status(&trailers) {
-            Some(None) if received.len() >= 5 => Ok(received.freeze().slice(5..)),
-            Some(None) => Err(CallError::Broken("a response without a message".to_owned())),
-            Some(Some(error)) => Err(error),
-            None => Err(CallError::Broken("a response without a status".to_owned())),
-        }
+        let answered = tokio::time::timeout(timeout, exchange(&mut self.sender, request, frame)).await;
+        answered.unwrap_or(Err(CallError::TimedOut))
     }
 }
 
+/// Makes a unary call, and returns the response message. The frame of the request's message also ends the stream.
+pub async fn exchange(sender: &mut SendRequest<Bytes>, request: Request<()>, frame: Bytes) -> Result<Bytes, CallError> {
+    poll_fn(|cx| sender.poll_ready(cx))
+        .await
+        .map_err(|error| broken(&error))?;
+    let (response, mut body) = sender.send_request(request, false).map_err(|error| broken(&error))?;
+    body.send_data(frame, true).map_err(|error| broken(&error))?;
+
+    let response = response.await.map_err(|error| broken(&error))?;
+    if let Some(error) = status(response.headers()) {
+        return error.map_or_else(
+            || Err(CallError::Broken("a response without a message".to_owned())),
+            Err,
+        );
+    }
+    if response.status() != http::StatusCode::OK {
+        return Err(CallError::Broken(format!("HTTP status {}", response.status())));
+    }
+
+    let mut body = response.into_body();
+    let mut received = BytesMut::new();
+    while let Some(chunk) = body.data().await {
+        let chunk = chunk.map_err(|error| broken(&error))?;
+        // Fails only if the stream has ended, which the next read reports.
+        let _ = body.flow_control().release_capacity(chunk.len());
+        received.extend_from_slice(&chunk);
+    }
+
+    let trailers = body
+        .trailers()
+        .await
+        .map_err(|error| broken(&error))?
+        .unwrap_or_default();
+    match status(&trailers) {
+        Some(None) if received.len() >= 5 => Ok(received.freeze().slice(5..)),
+        Some(None) => Err(CallError::Broken("a response without a message".to_owned())),
+        Some(Some(error)) => Err(error),
+        None => Err(CallError::Broken("a response without a status".to_owned())),
+    }
+}
+
+/// Encodes a message with the gRPC prefix: one byte for "not compressed" and four bytes of length.
+pub fn frame(message: &impl Message) -> Bytes {
+    let len = message.encoded_len();
+    let mut frame = BytesMut::with_capacity(5 + len);
+    frame.put_u8(0);
+    frame.put_u32(u32::try_from(len).expect("a request of the generator is far below 4 GiB"));
+    message.encode(&mut frame).expect("the buffer grows as needed");
+    frame.freeze()
+}
+
+/// Decodes a response message.
+pub fn decode<T: Message + Default>(message: Bytes) -> Result<T, CallError> {
+    T::decode(message).map_err(|error| CallError::Broken(format!("cannot decode the response: {error}")))
+}
+
 /// Builds the request headers of a call.
-pub(super) fn request(endpoint: &str, path: &str) -> Result<Request<()>, CallError> {
+pub fn request(endpoint: &str, path: &str) -> Result<Request<()>, CallError> {
     let authority = parse_endpoint(endpoint)?;
     let uri = Uri::builder()
         .scheme("http")

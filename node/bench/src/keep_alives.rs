@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use prost::Message;
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 
-use super::connection::{CallError, Connection, broken};
+use super::connection::{CallError, Connection, broken, frame};
 use super::error::BenchError;
 use super::load::{RunClock, SharedRun};
 use super::plan::BenchPlan;
 use super::stats::RunStats;
 use super::stream::{GrpcStream, ReadMode};
-use super::workload::{RequestKind, frame};
+use super::workload::RequestKind;
 
 /// How often a client renews the leases that are due.
 const RENEW_INTERVAL: Duration = Duration::from_millis(500);

@@ -19,10 +19,12 @@
 //! * [`stats`]: the measurements of one thread
 //! * [`report`]: the result, as text or JSON
 //! * [`series`]: a row for each second
+//!
+//! The example `training`, the client for profile-guided optimisation, also uses [`connection`] and [`stream`].
 
 pub mod arguments;
 mod cluster;
-mod connection;
+pub mod connection;
 mod error;
 mod keep_alives;
 mod load;
@@ -30,7 +32,7 @@ mod plan;
 pub mod report;
 mod series;
 mod stats;
-mod stream;
+pub mod stream;
 mod watchers;
 mod workload;
 

@@ -1,9 +1,11 @@
-//! A bidirectional gRPC stream on its own connection.
+//! A bidirectional gRPC stream.
 
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use h2::client::SendRequest;
 use h2::{RecvStream, SendStream};
+use http::Request;
 
 use super::connection::{CallError, WINDOW_BYTES, broken, handshake, request, status};
 
@@ -18,21 +20,22 @@ pub(super) enum ReadMode {
     Silent,
 }
 
-/// An open streaming call. Dropping it closes the call and its connection.
-pub(super) struct GrpcStream {
+/// An open streaming call. Dropping it closes the call, and its connection unless that is shared.
+pub struct GrpcStream {
     pub(super) requests: SendStream<Bytes>,
-    pub(super) responses: ResponseStream,
+    /// The messages from the server.
+    pub responses: ResponseStream,
 }
 
 /// The response messages of a streaming call.
-pub(super) struct ResponseStream {
+pub struct ResponseStream {
     body: RecvStream,
     /// Bytes that were received but not yet returned as a message.
     buffer: BytesMut,
 }
 
 impl GrpcStream {
-    /// Starts a call with its first message, and returns when the response headers arrive.
+    /// Starts a call on a connection of its own.
     pub(super) async fn open(
         endpoint: &str,
         path: &str,
@@ -46,28 +49,38 @@ impl GrpcStream {
         };
         let opening = async {
             let sender = handshake(endpoint, window).await?;
-            let mut sender = sender.ready().await.map_err(|error| broken(&error))?;
-            let request = request(endpoint, path)?;
-            let (response, mut requests) = sender.send_request(request, false).map_err(|error| broken(&error))?;
-            requests.send_data(first, false).map_err(|error| broken(&error))?;
-            let response = response.await.map_err(|error| broken(&error))?;
-            if let Some(ended) = status(response.headers()) {
-                return Err(ended.unwrap_or_else(stream_ended));
-            }
-            let responses = ResponseStream {
-                body: response.into_body(),
-                buffer: BytesMut::new(),
-            };
-            Ok(GrpcStream { requests, responses })
+            GrpcStream::start(sender, request(endpoint, path)?, first).await
         };
         let opened = tokio::time::timeout(timeout, opening).await;
         opened.unwrap_or(Err(CallError::TimedOut))
+    }
+
+    /// Starts a call with its first message, and returns when the response headers arrive.
+    pub async fn start(
+        sender: SendRequest<Bytes>,
+        request: Request<()>,
+        first: Bytes,
+    ) -> Result<GrpcStream, CallError> {
+        let mut sender = sender.ready().await.map_err(|error| broken(&error))?;
+        let (response, mut requests) = sender.send_request(request, false).map_err(|error| broken(&error))?;
+        requests.send_data(first, false).map_err(|error| broken(&error))?;
+
+        let response = response.await.map_err(|error| broken(&error))?;
+        if let Some(ended) = status(response.headers()) {
+            return Err(ended.unwrap_or_else(stream_ended));
+        }
+
+        let responses = ResponseStream {
+            body: response.into_body(),
+            buffer: BytesMut::new(),
+        };
+        Ok(GrpcStream { requests, responses })
     }
 }
 
 impl ResponseStream {
     /// Returns the next message. This method is cancel safe.
-    pub(super) async fn next(&mut self) -> Result<Bytes, CallError> {
+    pub async fn next(&mut self) -> Result<Bytes, CallError> {
         loop {
             if let Some(message) = self.take() {
                 return Ok(message);

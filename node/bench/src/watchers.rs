@@ -14,13 +14,13 @@ use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use proto::mvccpb;
 use tokio::task::JoinHandle;
 
-use super::connection::{CallError, broken};
+use super::connection::{CallError, broken, frame};
 use super::error::BenchError;
 use super::load::SharedRun;
 use super::plan::{BenchPlan, WorkloadKind};
 use super::stats::RunStats;
 use super::stream::{GrpcStream, ReadMode, ResponseStream};
-use super::workload::{RequestKind, frame, key};
+use super::workload::{RequestKind, key};
 
 /// How often to check whether all events have arrived.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -2,10 +2,10 @@
 
 use base::random::Random;
 use bytes::{BufMut, Bytes, BytesMut};
-use prost::Message;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 
+use super::connection::frame;
 use super::plan::{BenchPlan, WorkloadKind};
 
 /// The size of the random pool that values are sliced from. It is large enough that a store cannot compress repeated
@@ -198,16 +198,6 @@ pub(super) fn key(number: u64, size: usize) -> Bytes {
         rest /= 36;
     }
     Bytes::from(key)
-}
-
-/// Encodes a message with the gRPC prefix: one byte for "not compressed" and four bytes of length.
-pub(super) fn frame(message: &impl Message) -> Bytes {
-    let len = message.encoded_len();
-    let mut frame = BytesMut::with_capacity(5 + len);
-    frame.put_u8(0);
-    frame.put_u32(u32::try_from(len).expect("a request of the generator is far below 4 GiB"));
-    message.encode(&mut frame).expect("the buffer grows as needed");
-    frame.freeze()
 }
 
 /// Returns a number below `bound`. Unlike [`Random::below`] it needs no division, and the keys of a `--seed` depend on it.

@@ -8,15 +8,13 @@ use std::process::Command;
 use serde_json::Value;
 
 const WORKSPACES: [&str; 4] = [".", "deploy/operator", "storage/faulty-disk", "testing/fuzz"];
-/// `deploy/package/train` and `./dev lint` compile this program without cargo.
-const TRAINING_CLIENT: &str = "deploy/package/training/main.rs";
 
 #[test]
 fn every_rust_file_is_compiled() {
     let packages = packages();
     let targets = packages.iter().flat_map(|package| list(&package["targets"]));
     let roots = targets.filter_map(|target| path(&target["src_path"]));
-    let unused = unused_files(&repository(), roots.chain([repository().join(TRAINING_CLIENT)]));
+    let unused = unused_files(&repository(), roots);
     assert!(unused.is_empty(), "no target or `mod` names {unused:#?}");
 }
 
