@@ -1,7 +1,6 @@
 //! `synod support-bundle`: collects what a bug report needs into one archive.
 
 mod node_files;
-mod tar;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,6 +11,8 @@ use base::clock::unix_time;
 use base::format::pluralize;
 use clap::Args;
 use client::survey::cluster_status::ClusterStatus;
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use serde_json::json;
 use server::diagnostics::Redactor;
 use tempfile::NamedTempFile;
@@ -19,7 +20,6 @@ use tempfile::NamedTempFile;
 use crate::keyspace_client::AdminTarget;
 use crate::output::{exit_code, format_warnings, print_result};
 use node_files::{NodeFiles, format_json};
-use tar::TarWriter;
 
 /// The directory in the archive that has all files.
 const ROOT: &str = "synod-support";
@@ -125,13 +125,26 @@ impl Arguments {
 
 /// Fills `file`, which only its owner can read, and moves it to `path`.
 fn write_archive(file: NamedTempFile, path: &Path, manifest: &str, nodes: &[NodeFiles]) -> std::io::Result<()> {
-    let mut archive = TarWriter::new(file, unix_time().as_secs());
-    archive.add(&format!("{ROOT}/manifest.json"), manifest.as_bytes())?;
+    let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::default()));
+    let unix_seconds = unix_time().as_secs();
+    let mut append = |name: &str, content: &str| {
+        let mut header = tar::Header::new_ustar();
+        header.set_entry_type(tar::EntryType::Regular);
+        header.set_mode(0o644);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_mtime(unix_seconds);
+        header.set_size(content.len() as u64);
+        archive.append_data(&mut header, format!("{ROOT}/{name}"), content.as_bytes())
+    };
+
+    append("manifest.json", manifest)?;
     for node in nodes {
         for (name, content) in &node.files {
-            archive.add(&format!("{ROOT}/{}/{name}", node.directory), content.as_bytes())?;
+            append(&format!("{}/{name}", node.directory), content)?;
         }
     }
-    archive.finish()?.persist_noclobber(path)?;
+
+    archive.into_inner()?.finish()?.persist_noclobber(path)?;
     Ok(())
 }
