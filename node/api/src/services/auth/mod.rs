@@ -18,6 +18,7 @@ mod login;
 mod outdated_users;
 mod password;
 mod queue;
+mod read_permissions;
 mod services;
 mod signing_secret;
 mod stream_auth;
