@@ -98,11 +98,16 @@ pub trait AppliedState: Send + Sync + 'static {
         None
     }
 
-    /// Returns the keys that are attached to a lease, in order.
+    /// Reads the names of the keys that are attached to a lease into `page`, in order. Returns `None` if it fills up.
     ///
     /// # Errors
     /// As [`AppliedState::range`].
-    fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, StateReadError>;
+    fn lease_keys(
+        &self,
+        lease: i64,
+        page: &mut dyn Page,
+        wanted: StillWanted<'_>,
+    ) -> Result<Option<()>, StateReadError>;
 
     /// Returns the compaction revision up to which this node has physically removed old versions.
     fn purged_revision(&self) -> watch::Receiver<i64>;

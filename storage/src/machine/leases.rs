@@ -19,9 +19,11 @@ use super::error::KvError;
 use super::format::StateFormat;
 use super::keys;
 use super::parts::StatePart;
+use super::range::Page;
 use super::reader::Reader;
 use super::reply::Reply;
 use super::spilled::SpilledDeletions;
+use super::view::{BYTES_PER_ROW, CANCEL_CHECK_ROWS, KeyValueRef, StillWanted};
 use crate::tables::{ScanStep, TableBatch, Tables, TablesError};
 
 /// An existing lease.
@@ -350,6 +352,42 @@ impl<T: Tables> Reader<T> {
     pub fn lease_keys(&self, id: i64) -> Result<Vec<Bytes>, TablesError> {
         Ok(attached(self.tables(), id, b"", |_| true)?.0.into_iter().collect())
     }
+
+    /// Clears `page`, and passes it the keys that are attached to a lease, in order. They have no values or revisions.
+    ///
+    /// # Errors
+    /// Returns [`TablesError::Unwanted`] if `page` is full or the read is cancelled. After any other error, the node
+    /// must stop.
+    pub fn lease_keys_while(&self, id: i64, page: &mut dyn Page, wanted: StillWanted<'_>) -> Result<(), TablesError> {
+        let prefix = keys::attached(id, b"");
+        let end = keys::after_attached(id);
+        let mut work_done = 0;
+        let mut result = Ok(());
+
+        page.clear();
+        self.tables().scan(&prefix, Some(&end), &mut |table_key, _| {
+            let found = KeyValueRef {
+                key: &table_key[prefix.len()..],
+                mod_revision: 0,
+                create_revision: 0,
+                version: 0,
+                lease: id,
+                value: &[],
+            };
+            work_done += 1 + table_key.len() / BYTES_PER_ROW;
+            let is_check_due = work_done >= CANCEL_CHECK_ROWS;
+            if is_check_due {
+                work_done = 0;
+            }
+
+            if page.take(&found) && (!is_check_due || wanted()) {
+                return ScanStep::Next;
+            }
+            result = Err(TablesError::Unwanted);
+            ScanStep::Stop
+        })?;
+        result
+    }
 }
 
 fn ballot(term: LeaseTerm) -> Ballot {
@@ -513,5 +551,29 @@ mod tests {
         assert!(machine.reader().lease_keys(-1).expect("memory").is_empty());
         assert_eq!(apply(&mut machine, &put("a", -1)).result, Err(KvError::LeaseNotFound));
         assert_eq!(format(&reopened(&machine)), 5);
+    }
+
+    #[test]
+    fn a_scan_of_the_keys_of_a_lease_replaces_its_page_and_can_be_cancelled() {
+        let mut machine = StateMachine::open(MemoryTables::new(), 1 << 20).expect("memory");
+        for id in [1, 2] {
+            apply(&mut machine, &Command::LeaseGrant(LeaseGrant { id, ttl: 5 }));
+        }
+        for number in 0..CANCEL_CHECK_ROWS {
+            apply(&mut machine, &put(&format!("k{number}"), 1));
+        }
+        apply(&mut machine, &put("other", 2));
+        let reader = machine.reader();
+        let mut page = Vec::new();
+
+        assert_eq!(reader.lease_keys_while(1, &mut page, &|| true), Ok(()));
+        assert_eq!(page.len(), CANCEL_CHECK_ROWS);
+        assert_eq!(
+            reader.lease_keys_while(1, &mut page, &|| false),
+            Err(TablesError::Unwanted)
+        );
+
+        assert_eq!(reader.lease_keys_while(2, &mut page, &|| false), Ok(()));
+        assert_eq!(page.iter().map(|found| &found.key).collect::<Vec<_>>(), ["other"]);
     }
 }

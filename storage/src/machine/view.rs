@@ -70,9 +70,9 @@ impl ValueRequirement {
 
 /// The amount of work between two checks for cancellation, measured in small rows. Large rows and seeks count as
 /// several.
-const CANCEL_CHECK_ROWS: usize = 512;
+pub(super) const CANCEL_CHECK_ROWS: usize = 512;
 /// For estimating work: reading this many bytes costs about as much as reading one small row.
-const BYTES_PER_ROW: usize = 1024;
+pub(super) const BYTES_PER_ROW: usize = 1024;
 /// For estimating work: one seek costs about as much as reading this many rows.
 const ROWS_PER_SEEK: usize = 16;
 

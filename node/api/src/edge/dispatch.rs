@@ -120,7 +120,8 @@ impl<A: Kv + Lease + Watch + Lock + Election + Clone> Services<A> {
             let call = self.kv.clone().call(request);
             Box::pin(async move { call.await.map(range_encoder::use_encoded_body) })
         } else if path.starts_with("/etcdserverpb.Lease/") {
-            self.lease.clone().call(request)
+            let call = self.lease.clone().call(request);
+            Box::pin(async move { call.await.map(range_encoder::use_encoded_body) })
         } else if path.starts_with("/etcdserverpb.Watch/") {
             let call = self.watch.clone().call(request);
             Box::pin(async move { call.await.map(crate::watch::use_encoded_body) })

@@ -183,13 +183,13 @@ impl Page for RangeEncoder {
 }
 
 /// Returns by how much the process may still grow for a response.
-fn free_memory() -> usize {
+pub(crate) fn free_memory() -> usize {
     let limit = read_limit().unwrap_or(0);
     let free = (limit - limit / MEMORY_RESERVE_DIVISOR).saturating_sub(read_resident());
     usize::try_from(free).unwrap_or(0)
 }
 
-pub(super) fn response_too_large(max_bytes: usize) -> Status {
+pub(crate) fn response_too_large(max_bytes: usize) -> Status {
     Status::resource_exhausted(format!(
         "synod: the response exceeds this node's limit of {max_bytes} bytes: request less data"
     ))

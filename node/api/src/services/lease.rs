@@ -26,6 +26,7 @@ use super::open_stream::needs_leader;
 use super::sampling::SampledCall;
 use crate::Api;
 use crate::error::{from_kv_error, is_kv_error};
+use crate::reads::scheduling::read_deadline;
 
 /// The maximum number of pending keep-alives on one stream. Responses keep the order of the requests.
 const MAX_PENDING_KEEP_ALIVES: usize = 1024;
@@ -97,33 +98,7 @@ impl Lease for Api {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        let (timeout, LeaseTimeToLiveRequest { id, keys: with_keys }) = self.admit(request)?;
-        let authorize = || ready(self.check_auth_unchanged());
-        let query = |version| self.inner.leases.client.time_to_live(id, version, timeout);
-        let left = self.query_with_current_users(timeout, authorize, query).await?;
-        let header = Some(self.header(self.inner.store.revision()));
-        let Some((granted_ttl, ttl)) = left else {
-            return Ok(Response::new(LeaseTimeToLiveResponse {
-                header,
-                id,
-                ttl: -1,
-                ..LeaseTimeToLiveResponse::default()
-            }));
-        };
-        let keys = if with_keys {
-            self.read_barrier(timeout).await?;
-            self.keys_of_lease(id).await?
-        } else {
-            Vec::new()
-        };
-        self.check_may_respond()?;
-        Ok(Response::new(LeaseTimeToLiveResponse {
-            header,
-            id,
-            ttl,
-            granted_ttl,
-            keys,
-        }))
+        self.time_to_live(request, None).await
     }
 
     async fn lease_leases(
@@ -158,6 +133,41 @@ impl Api {
                 Err(status) => return Err(status),
             }
         }
+    }
+
+    /// Handles `LeaseTimeToLive`. A `user` must be permitted to read the keys that the response lists.
+    pub(crate) async fn time_to_live(
+        &self,
+        request: Request<LeaseTimeToLiveRequest>,
+        user: Option<&str>,
+    ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
+        let client = self.client_budget(&request);
+        let until = read_deadline(request.metadata());
+        let (timeout, LeaseTimeToLiveRequest { id, keys: with_keys }) = self.admit(request)?;
+
+        let authorize = || ready(self.check_auth_unchanged());
+        let query = |version| self.inner.leases.client.time_to_live(id, version, timeout);
+        let left = self.query_with_current_users(timeout, authorize, query).await?;
+        let (granted_ttl, ttl) = left.unwrap_or((0, -1));
+        let response = LeaseTimeToLiveResponse {
+            header: Some(self.header(self.inner.store.revision())),
+            id,
+            ttl,
+            granted_ttl,
+            keys: Vec::new(),
+        };
+        if left.is_none() {
+            return Ok(Response::new(response));
+        }
+
+        let response = if with_keys {
+            self.read_barrier(timeout).await?;
+            self.add_lease_keys(response, user, &client, until).await?
+        } else {
+            Response::new(response)
+        };
+        self.check_may_respond()?;
+        Ok(response)
     }
 
     /// Fails if any member runs a version that does not support the feature `what`. Such a member would shut down on

@@ -25,6 +25,7 @@ pub(crate) mod health;
 pub(crate) mod health_page;
 pub(crate) mod kv;
 pub(crate) mod lease;
+mod lease_keys;
 pub(crate) mod lock;
 mod lock_acquisition;
 pub(crate) mod lock_queue;

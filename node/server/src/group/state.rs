@@ -162,9 +162,13 @@ impl AppliedState for LocalState {
         self.present.import_progress()
     }
 
-    fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, StateReadError> {
-        let keys = self.read(&|| true, |reader| Ok(reader.lease_keys(lease)?));
-        keys.map(Option::unwrap_or_default)
+    fn lease_keys(
+        &self,
+        lease: i64,
+        page: &mut dyn Page,
+        wanted: StillWanted<'_>,
+    ) -> Result<Option<()>, StateReadError> {
+        self.read(wanted, |reader| Ok(reader.lease_keys_while(lease, page, wanted)?))
     }
 
     fn purged_revision(&self) -> watch::Receiver<i64> {

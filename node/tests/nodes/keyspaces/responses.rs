@@ -5,8 +5,12 @@ use std::process::Command;
 use bytes::Bytes;
 use prost::Message;
 use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, RangeResponse};
+use proto::etcdserverpb::{
+    DeleteRangeRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, PutRequest, RangeRequest,
+    RangeResponse,
+};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
@@ -99,20 +103,80 @@ async fn lists_overtake_an_unread_response_and_wait_for_memory_instead_of_failin
     await_in_flight(&cluster, |bytes| bytes < VALUE_BYTES as u64).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_list_that_exceeds_the_memory_is_sent_in_pieces_unless_it_is_sorted() {
+/// Prepares a node without free memory. A response may then take only a quarter of the budget, which is less than the
+/// values. Returns `None` if this machine cannot do that.
+fn prepare_without_free_memory() -> Option<Cluster> {
     let unshare = Command::new("unshare")
         .args(["--map-root-user", "--mount", "true"])
         .status();
     if !unshare.is_ok_and(|status| status.success()) {
-        return eprintln!("LEFT OUT: a node with little memory needs user namespaces and unshare");
+        eprintln!("LEFT OUT: a node with little memory needs user namespaces and unshare");
+        return None;
     }
 
-    // No memory is free, so a response may take only a quarter of the budget, which is less than the values.
     let mut cluster = Cluster::prepare(1, "majority");
     let meminfo = cluster.directory.path().join("meminfo");
     std::fs::write(&meminfo, "MemTotal: 32768 kB\n").expect("a file");
     cluster.members[0].meminfo = Some(meminfo);
+    Some(cluster)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_keys_of_a_lease_count_against_the_memory_and_are_refused_only_if_they_cannot_fit() {
+    let Some(mut cluster) = prepare_without_free_memory() else {
+        return;
+    };
+    cluster.set("limits.memory_budget=128MiB");
+    cluster.bootstrap().await;
+    let port = cluster.members[0].clients;
+    let mut leases = LeaseClient::new(cluster.members[0].channel()).max_decoding_message_size(usize::MAX);
+    let grant = LeaseGrantRequest { id: 7, ttl: 3600 };
+    leases.lease_grant(grant).await.expect("a lease");
+
+    let names: Vec<_> = (0..KEYS)
+        .map(|key| format!("{key:02}").repeat(VALUE_BYTES / 2))
+        .collect();
+    let attach = async |names: &[String]| {
+        for name in names {
+            put_with_retry(
+                &cluster,
+                port,
+                PutRequest {
+                    lease: 7,
+                    ..put(name, "")
+                },
+            )
+            .await;
+        }
+    };
+    let with_keys = LeaseTimeToLiveRequest { id: 7, keys: true };
+
+    attach(&names[..20]).await;
+    let mut body = start_call(&cluster, "Lease/LeaseTimeToLive", &with_keys).await;
+    await_in_flight(&cluster, |bytes| bytes > 10 * VALUE_BYTES as u64).await;
+    let (message, status) = read_to_end(&mut body).await;
+    assert_eq!(status.code(), Code::Ok, "{status}");
+    let response = LeaseTimeToLiveResponse::decode(&message[5..]).expect("a response");
+    assert_eq!((response.id, response.granted_ttl), (7, 3600));
+    assert!(response.keys == names[..20]);
+    await_in_flight(&cluster, |bytes| bytes < VALUE_BYTES as u64).await;
+
+    let json = r#"{"ID":7,"keys":true}"#;
+    let response = http_request(port, "POST /v3/lease/timetolive", &["Host: x"], json).await;
+    let body = response.expect("a response").body;
+    assert!(body.len() > 20 * VALUE_BYTES && body.contains(r#""grantedTTL":"3600""#));
+
+    attach(&names[20..]).await;
+    let result = leases.lease_time_to_live(with_keys).await;
+    let status = result.map(drop).expect_err("the keys do not fit");
+    assert_eq!(status.code(), Code::ResourceExhausted, "{status}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_list_that_exceeds_the_memory_is_sent_in_pieces_unless_it_is_sorted() {
+    let Some(cluster) = prepare_without_free_memory() else {
+        return;
+    };
     let cluster = fill(cluster).await;
     let mut client = connect(&cluster).await;
 
@@ -147,7 +211,7 @@ async fn a_list_that_exceeds_the_memory_is_sent_in_pieces_unless_it_is_sorted() 
     }
 
     // While a client pauses, the node holds only a piece, and later writes do not change the response.
-    let mut body = start_call(&cluster, "Range", &list(0, SortTarget::Key)).await;
+    let mut body = start_call(&cluster, "KV/Range", &list(0, SortTarget::Key)).await;
     await_in_flight(&cluster, |bytes| (VALUE_BYTES as u64..4 << 20).contains(&bytes)).await;
     client.put(put("k79", "later")).await.expect("a put");
     let (message, status) = read_to_end(&mut body).await;
@@ -155,13 +219,13 @@ async fn a_list_that_exceeds_the_memory_is_sent_in_pieces_unless_it_is_sorted() 
     assert!(RangeResponse::decode(&message[5..]).expect("a response").kvs == expected);
 }
 
-/// Starts a KV call, of whose response only the first window is sent until the test reads it.
+/// Starts a call, of whose response only the first window is sent until the test reads it.
 async fn start_call(cluster: &Cluster, method: &str, message: &impl Message) -> h2::RecvStream {
     let socket = TcpStream::connect(("127.0.0.1", cluster.members[0].clients)).await;
     let (mut client, connection) = h2::client::handshake(socket.expect("a socket")).await.expect("HTTP/2");
     tokio::spawn(connection);
 
-    let head = http::Request::post(format!("http://127.0.0.1/etcdserverpb.KV/{method}"))
+    let head = http::Request::post(format!("http://127.0.0.1/etcdserverpb.{method}"))
         .header("content-type", "application/grpc")
         .header("te", "trailers");
     let (response, mut request) = client
@@ -197,7 +261,7 @@ async fn evict_deletion(range_end: String) -> Status {
         range_end: range_end.into(),
         prev_kv: true,
     };
-    let mut body = start_call(&cluster, "DeleteRange", &delete).await;
+    let mut body = start_call(&cluster, "KV/DeleteRange", &delete).await;
 
     let old_keys = RangeRequest {
         revision: before.header.expect("a header").revision,

@@ -390,8 +390,17 @@ impl AppliedState for InMemoryState {
         self.reader.alarms()
     }
 
-    fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, StateReadError> {
-        found(self.reader.lease_keys(lease).map_err(ReadError::Failed)).map(Option::unwrap_or_default)
+    fn lease_keys(
+        &self,
+        lease: i64,
+        page: &mut dyn Page,
+        wanted: StillWanted<'_>,
+    ) -> Result<Option<()>, StateReadError> {
+        found(
+            self.reader
+                .lease_keys_while(lease, page, wanted)
+                .map_err(ReadError::Failed),
+        )
     }
 
     /// Nothing is purged here, so report that purging is complete.

@@ -395,16 +395,20 @@ impl AuthGuard {
         if leases.is_empty() || check_root || result.is_none() {
             return Ok(result);
         }
+
         self.api.read_barrier(timeout).await?;
-        let mut keys = Vec::new();
-        for lease in leases {
-            keys.extend(self.api.keys_of_lease(*lease).await?);
-        }
-        self.check_locally(metadata, extensions, |asker| {
-            check(asker)?;
-            keys.iter()
-                .try_for_each(|key| asker.check_access(Access::Write, key, b""))
-        })
+        let mut user = String::new();
+        let revision = self.check_locally(metadata, extensions, |asker| {
+            asker.user.clone_into(&mut user);
+            check(asker)
+        })?;
+        // U1: the revision is not newer than the permissions that the keys are checked against.
+        require(
+            self.api
+                .can_access_lease_keys(&user, Access::Write, leases.to_vec())
+                .await?,
+        )?;
+        Ok(revision)
     }
 
     /// Like [`authorize`](AuthGuard::authorize), for reads. Checks the permissions again after the read, because the

@@ -5,23 +5,72 @@
 //! | keep-alive, revoke, a put that attaches a key | write |
 //! | time to live with keys, listing all leases | read |
 
-use bytes::Bytes;
-use storage::machine::auth::Access;
+use std::sync::Arc;
+
+use storage::machine::auth::{Access, AuthState};
+use storage::machine::{KeyValueRef, KvError, Page};
 use tonic::Status;
 
-use super::guard::{Principal, require};
+use super::guard::require;
+use super::read_permissions::ReadPermissions;
 use crate::Api;
-use crate::error::from_state_error;
+use crate::error::from_kv_error;
 use crate::reads::scheduling::run_blocking;
 
-impl Api {
-    /// Returns the keys that are attached to a lease.
-    pub(crate) async fn keys_of_lease(&self, lease: i64) -> Result<Vec<Bytes>, Status> {
-        let store = self.inner.store.clone();
-        let keys = run_blocking(move || store.lease_keys(lease)).await?;
-        keys.map_err(|unread| from_state_error(unread, &self.status()))
+/// Checks a user's access to the keys of a lease while they are read, and stops the read at the first denial.
+#[derive(Clone)]
+pub(crate) struct LeaseKeyCheck {
+    auth: Arc<AuthState>,
+    /// `None` while authentication is disabled.
+    user: Option<String>,
+    access: Access,
+    is_denied: bool,
+}
+
+impl LeaseKeyCheck {
+    pub(crate) fn new(auth: Arc<AuthState>, user: Option<&str>, access: Access) -> LeaseKeyCheck {
+        LeaseKeyCheck {
+            user: user.filter(|_| auth.enabled).map(str::to_owned),
+            auth,
+            access,
+            is_denied: false,
+        }
     }
 
+    pub(crate) fn is_denied(&self) -> bool {
+        self.is_denied
+    }
+
+    /// Checks that the keys may be sent to the user. They may be newer than the permissions that they were checked
+    /// against, so the call is authorized again if those differ from the `current` ones.
+    pub(crate) fn confirm_read(&self, current: &AuthState) -> Result<(), Status> {
+        let is_unchanged = match &self.user {
+            Some(user) => ReadPermissions::of(&self.auth, user) == ReadPermissions::of(current, user),
+            None => !current.enabled,
+        };
+        if !is_unchanged {
+            return Err(from_kv_error(KvError::AuthMoved));
+        }
+        require(!self.is_denied)
+    }
+}
+
+impl Page for LeaseKeyCheck {
+    fn take(&mut self, found: &KeyValueRef<'_>) -> bool {
+        if let Some(user) = &self.user {
+            self.is_denied |= !self.auth.permits(user, self.access, found.key, b"");
+        }
+        !self.is_denied
+    }
+
+    fn holds(&mut self, _: usize) -> bool {
+        true
+    }
+
+    fn clear(&mut self) {}
+}
+
+impl Api {
     /// Checks that `user` may keep a lease alive. A read barrier is used only if the local state denies access, so a
     /// permitted keep-alive needs no extra round trip.
     pub(crate) async fn check_keep_alive(&self, user: &str, lease: i64) -> Result<(), Status> {
@@ -40,20 +89,16 @@ impl Api {
         access: Access,
         leases: Vec<i64>,
     ) -> Result<bool, Status> {
-        let (store, user) = (self.inner.store.clone(), user.to_owned());
-        let permitted = run_blocking(move || {
-            let auth = store.auth();
-            let asker = Principal::new(&user, &auth);
+        let store = self.inner.store.clone();
+        let mut check = LeaseKeyCheck::new(store.auth(), Some(user), access);
+        let is_permitted = run_blocking(move || {
             for lease in leases {
-                let keys = store.lease_keys(lease)?;
-                if keys.iter().any(|key| asker.check_access(access, key, b"").is_err()) {
-                    return Ok(!auth.enabled);
+                if store.lease_keys(lease, &mut check, &|| true)?.is_none() {
+                    return Ok(false);
                 }
             }
             Ok(true)
         });
-        permitted
-            .await?
-            .map_err(|unread| from_state_error(unread, &self.status()))
+        is_permitted.await?.map_err(|error| self.state_error(error))
     }
 }

@@ -38,6 +38,7 @@ pub(crate) use conflicts::AuthChangeQueue;
 use conflicts::CONFLICT_TIMEOUT;
 use guard::Principal;
 pub(crate) use guard::{AuthGuard, AuthRevision, has_token, token_in};
+pub(crate) use leases::LeaseKeyCheck;
 pub(crate) use outdated_users::OutdatedUsers;
 pub(crate) use password::PasswordHasher;
 pub(crate) use stream_auth::StreamAuth;

@@ -187,19 +187,15 @@ impl Lease for AuthGuard {
     }
 
     async fn lease_time_to_live(&self, request: Request<LeaseTimeToLiveRequest>) -> RpcResult<LeaseTimeToLiveResponse> {
-        let (metadata, extensions) = (request.metadata().clone(), request.extensions().clone());
-        let response = self.authorize_read(request, any_user, |api, request| async move {
-            api.lease_time_to_live(request).await
-        });
-        let response = response.await?;
-        // Check read access to the keys that the response lists, because the lease's keys may have changed since the
-        // request was authorized.
-        let keys = &response.get_ref().keys;
-        if !keys.is_empty() {
-            let theirs = |asker: &Principal<'_>| keys.iter().try_for_each(|key| asker.check_access(Read, key, b""));
-            self.check_locally(&metadata, &extensions, theirs)?;
-        }
-        Ok(response)
+        self.authorize_read(request, any_user, |api, request| async move {
+            let mut user = None;
+            self.check_locally(request.metadata(), request.extensions(), |asker| {
+                user = Some(asker.user.to_owned());
+                Ok(())
+            })?;
+            api.time_to_live(request, user.as_deref()).await
+        })
+        .await
     }
 
     async fn lease_leases(&self, request: Request<LeaseLeasesRequest>) -> RpcResult<LeaseLeasesResponse> {
