@@ -1,5 +1,6 @@
 //! Tests programs that log in once, that log in together, and that change users in parallel.
 
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -227,4 +228,90 @@ async fn parallel_changes_of_users_and_concurrent_writes_succeed_on_all_nodes() 
     let roles = auth(1).role_list(with_token(&root, AuthRoleListRequest {})).await;
     assert_eq!(roles.expect("a list").into_inner().roles.len(), 121);
     log_in(&channels[2], "user-0").await.expect("the password was stored");
+}
+
+/// Starts a keyspace whose leader has a quorum in its own region, and whose third node is 150 ms away. Returns the
+/// relay, a channel to each node, and root's token.
+async fn start_with_distant_node() -> (Cluster, impl Sized, Vec<Channel>, String) {
+    let mut cluster = Cluster::prepare_in_regions(&["region-1", "region-1", "region-2"], "majority");
+    let relay = cluster.add_latency(&[], |from, to| {
+        Duration::from_millis(if from == 3 || to == 3 { 150 } else { 1 })
+    });
+    let channels = start_keyspace(&mut cluster).await;
+    add_user(&channels[0], "ann").await;
+    let root = enable_auth(channels[0].clone()).await;
+    (cluster, relay, channels, root)
+}
+
+/// Adds roles, one after the other, until it is dropped.
+async fn add_roles(channel: &Channel, root: &str, added: &Cell<usize>) {
+    let mut auth = AuthClient::new(channel.clone());
+    loop {
+        let name = format!("role-{}", added.replace(added.get() + 1));
+        let request = with_token(root, AuthRoleAddRequest { name });
+        auth.role_add(request).await.expect("a role");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writes_and_changes_at_a_distant_node_complete_during_an_endless_series_of_changes() {
+    let (_cluster, _relay, channels, root) = start_with_distant_node().await;
+    let distant = &channels[2];
+    let ann = log_in(distant, "ann").await.expect("logged in");
+    let mut kv = KvClient::new(distant.clone());
+
+    let calls = async {
+        for _ in 0..10 {
+            kv.put(with_token(&ann, put("k", "v"))).await.expect("a put");
+        }
+
+        let name = "distant".to_owned();
+        let request = with_token(&root, AuthRoleAddRequest { name });
+        AuthClient::new(distant.clone())
+            .role_add(request)
+            .await
+            .expect("a role");
+
+        let revoke = AuthUserRevokeRoleRequest {
+            name: "ann".to_owned(),
+            role: "root".to_owned(),
+        };
+        let mut auth = AuthClient::new(channels[0].clone());
+        auth.user_revoke_role(with_token(&root, revoke)).await.expect("revoked");
+        kv.put(with_token(&ann, put("k", "revoked"))).await
+    };
+    let added = Cell::new(0);
+    let result = tokio::select! {
+        _ = join_all(channels[..2].iter().map(|near| add_roles(near, &root, &added))) => unreachable!(),
+        result = tokio::time::timeout(TIMEOUT, calls) => result.expect("the calls complete"),
+    };
+
+    assert_eq!(result.expect_err("Ann has no role").code(), Code::PermissionDenied);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn parallel_changes_at_a_distant_node_and_its_own_writes_complete() {
+    let (_cluster, _relay, channels, root) = start_with_distant_node().await;
+    let distant = &channels[2];
+
+    let hash = BASE64_STANDARD.encode(bcrypt::hash("secret", 4).expect("a hash"));
+    let users = try_join_all((0..50).map(async |number| {
+        let user = AuthUserAddRequest {
+            name: format!("user-{number}"),
+            hashed_password: hash.clone(),
+            ..AuthUserAddRequest::default()
+        };
+        AuthClient::new(distant.clone()).user_add(with_token(&root, user)).await
+    }));
+    let writes = async {
+        let mut kv = KvClient::new(distant.clone());
+        for _ in 0..10 {
+            kv.put(with_token(&root, put("k", "v"))).await?;
+        }
+        Ok(())
+    };
+
+    let results = tokio::time::timeout(TIMEOUT, async { tokio::try_join!(users, writes) }).await;
+    results.expect("the calls complete").expect("no call fails");
+    log_in(&channels[0], "user-49").await.expect("the user exists");
 }

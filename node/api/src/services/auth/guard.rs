@@ -363,6 +363,8 @@ impl AuthGuard {
                 done => return done,
             }
             retries.record_conflict(deadline::request_timeout(&metadata, CONFLICT_TIMEOUT))?;
+            // The box keeps the futures of all other calls small.
+            Box::pin(self.api.inner.auth_changes.wait_for_change_in_flight()).await;
         }
     }
 

@@ -29,13 +29,14 @@ mod watch_auth;
 use std::time::Duration;
 
 use base::audit::Outcome;
+use base::clock::unix_time;
 use storage::machine::KvError;
 use storage::machine::auth::{Access, AuthChange, AuthState as Users, KeyRange};
 use tonic::{Request, Response, Status};
 
 use audit::AuditedRequest;
 pub(crate) use conflicts::AuthChangeQueue;
-use conflicts::CONFLICT_TIMEOUT;
+use conflicts::{CONFLICT_TIMEOUT, longest_round_trip};
 use guard::Principal;
 pub(crate) use guard::{AuthGuard, AuthRevision, has_token, token_in};
 pub(crate) use leases::LeaseKeyCheck;
@@ -131,14 +132,22 @@ impl AuthGuard {
         let change = convert(self.api.clone(), message).await?;
 
         // Changes do not conflict while authentication is disabled.
+        let queue = &self.api.inner.auth_changes;
         let limit = deadline::request_timeout(&metadata, CONFLICT_TIMEOUT);
+        let round_trip = longest_round_trip(&self.api.status());
         let _permit = match revision {
-            Some(_) => Some(self.api.inner.auth_changes.acquire(limit).await?),
+            Some(_) => Some(queue.acquire(limit, round_trip, unix_time).await?),
             None => None,
         };
 
         let change = &change;
-        let call = |api: Api, request| async move { api.change_users_for(request, change.clone()).await };
+        let call = |api: Api, request| async move {
+            let attempt = api.change_users_for(request, change.clone());
+            match revision {
+                Some(_) => queue.run_change(attempt).await,
+                None => attempt.await,
+            }
+        };
         self.authorize(Request::from_parts(metadata, extensions, ()), root, call)
             .await
     }
