@@ -144,6 +144,9 @@ async fn requests_are_answered_while_the_body_stays_open() {
     watches.send(r#"{"cancel_re"#).await;
     watches.send("quest\":{}}\n").await;
     assert_eq!(watches.next().await["result"]["canceled"], true);
+    let large = json!({ "create_request": { "key": "a2tr".repeat(250_000) } });
+    watches.send(&large.to_string()).await;
+    assert_eq!(watches.next().await["result"]["created"], true);
     watches.send("{nonsense}").await;
     assert_eq!(watches.next().await["error"]["grpc_code"], 3);
 

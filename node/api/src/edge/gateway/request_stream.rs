@@ -1,21 +1,22 @@
 //! Reads the requests of a watch or of keep-alives from an HTTP body that stays open.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use axum::body::{Body, BodyDataStream};
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::stream::{BoxStream, StreamExt, try_unfold};
 use prost_reflect::MethodDescriptor;
+use storage::machine::watch::CloseReason;
+use tokio::sync::oneshot;
 use tonic::Status;
 
 use super::request::frames;
 use crate::edge::request_budget::{BODY_START_BYTES, RequestBudget, larger_than_max, unreadable};
 use crate::edge::stream_window::StreamWindow;
+use crate::request_memory::RequestPermit;
+use crate::services::watch::closed_status;
 
 /// Returns a gRPC frame for each JSON document in `body` as soon as it is complete.
-///
-/// Only the first document may reserve `max_bytes`. A client that stops reading responses suspends this stream and its
-/// timeout, so a later one could keep that memory indefinitely.
 pub(super) fn request_frames(
     body: Body,
     window: Option<StreamWindow>,
@@ -31,10 +32,7 @@ pub(super) fn request_frames(
         max_bytes,
         documents: DocumentSplitter::default(),
     };
-    let requests = try_unfold(reader, |mut reader| async move {
-        Ok(reader.next().await?.map(|frame| (frame, reader)))
-    });
-    requests.boxed()
+    try_unfold(reader, RequestReader::next).boxed()
 }
 
 struct RequestReader {
@@ -47,9 +45,18 @@ struct RequestReader {
     documents: DocumentSplitter,
 }
 
+/// A large request that waits to be taken from the task that has received it.
+struct ReceivedRequest {
+    reader: RequestReader,
+    /// The task frees the frame and its reservation after a timeout.
+    frame: Weak<Bytes>,
+    /// Dropping this ends the task.
+    _task: oneshot::Sender<()>,
+}
+
 impl RequestReader {
     /// The client may pause between documents. One that has begun needs memory, and must arrive within a timeout.
-    async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+    async fn next(mut self) -> Result<Option<(Bytes, RequestReader)>, Status> {
         while self.documents.is_empty() {
             if !self.receive().await? {
                 return Ok(None);
@@ -57,18 +64,67 @@ impl RequestReader {
         }
 
         let mut document = self.documents.pop();
-        let budget = self.budget.clone();
-        for bytes in [BODY_START_BYTES, self.max_bytes] {
-            if document.is_none() {
-                let _memory = budget.reserve(bytes).await?;
-                document = budget.within_timeout(self.receive_document(bytes)).await??;
-            }
+        if document.is_none() {
+            let budget = self.budget.clone();
+            let _memory = budget.reserve(BODY_START_BYTES).await?;
+            document = budget.within_timeout(self.receive_document(BODY_START_BYTES)).await??;
         }
 
-        let document = document.ok_or_else(|| larger_than_max(self.documents.buffer.len(), self.max_bytes))?;
+        let frame = match document {
+            Some(document) => frames(&document, &self.method)?,
+            // Only the connection's task can open the window. No response can suspend the first request.
+            None if self.window.is_some() => self.receive_large().await?.0,
+            None => return self.receive_large_in_task().await.map(Some),
+        };
         self.open_window();
-        self.max_bytes = BODY_START_BYTES;
-        frames(&document, &self.method).map(Some)
+        Ok(Some((frame, self)))
+    }
+
+    /// Receives the rest of a document that exceeds [`BODY_START_BYTES`]. Returns its frame and its reservation.
+    async fn receive_large(&mut self) -> Result<(Bytes, RequestPermit), Status> {
+        let budget = self.budget.clone();
+        let memory = budget.reserve(self.max_bytes).await?;
+        let document = budget.within_timeout(self.receive_document(self.max_bytes)).await??;
+        let document = document.ok_or_else(|| larger_than_max(self.documents.buffer.len(), self.max_bytes))?;
+        Ok((frames(&document, &self.method)?, memory))
+    }
+
+    /// A client that stops reading responses suspends this stream. The timeouts of a separate task still expire then,
+    /// so the client cannot keep the reservation.
+    async fn receive_large_in_task(self) -> Result<(Bytes, RequestReader), Status> {
+        let (sender, receiver) = oneshot::channel();
+        tokio::spawn(self.receive_and_offer(sender));
+
+        let request = receiver
+            .await
+            .map_err(|_ended| closed_status(CloseReason::Stopping))??;
+        let frame = request.frame.upgrade().ok_or_else(|| {
+            Status::deadline_exceeded("synod: a large request was dropped, because the client read no responses")
+        })?;
+        Ok((Arc::unwrap_or_clone(frame), request.reader))
+    }
+
+    async fn receive_and_offer(mut self, mut stream: oneshot::Sender<Result<ReceivedRequest, Status>>) {
+        let received = tokio::select! {
+            received = self.receive_large() => received,
+            () = stream.closed() => return,
+        };
+
+        // Sending fails only if the client has disconnected.
+        match received {
+            Ok((frame, _memory)) => {
+                let budget = self.budget.clone();
+                let frame = Arc::new(frame);
+                let (task, taken) = oneshot::channel();
+                let _ = stream.send(Ok(ReceivedRequest {
+                    reader: self,
+                    frame: Arc::downgrade(&frame),
+                    _task: task,
+                }));
+                let _ = budget.within_timeout(taken).await;
+            }
+            Err(status) => _ = stream.send(Err(status)),
+        }
     }
 
     /// Returns the current document, or `None` if it exceeds `max_bytes`.
@@ -162,7 +218,12 @@ impl DocumentSplitter {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use futures_util::FutureExt;
     use futures_util::stream::{iter, pending};
+    use storage::memory::MemoryAccount;
+    use tokio::time::sleep;
     use tonic::Code;
 
     use super::super::request::method;
@@ -192,7 +253,8 @@ mod tests {
             ("{", padding(90_000), "}", Code::Ok),
             ("{", padding(110_000), "}", Code::ResourceExhausted),
             ("{}{", padding(30_000), "}", Code::Ok),
-            ("{}{", padding(40_000), "}", Code::ResourceExhausted),
+            ("{}{", padding(90_000), "}", Code::Ok),
+            ("{}{", padding(110_000), "}", Code::ResourceExhausted),
             ("{", padding(10), " ", Code::DeadlineExceeded),
             ("{", "nonsense".to_owned(), "}", Code::InvalidArgument),
         ] {
@@ -207,6 +269,28 @@ mod tests {
             }
             let last = requests.next().await.unwrap();
             assert_eq!(last.map_or_else(|status| status.code(), |_| Code::Ok), expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_suspended_stream_releases_the_memory_of_a_large_document() {
+        for end in ["}", " "] {
+            let chunks = iter(["{}{".to_owned(), " ".repeat(90_000), end.to_owned()]).chain(pending());
+            let body = Body::from_stream(chunks.map(Ok::<_, Status>));
+            let watch = method("etcdserverpb.Watch/Watch").unwrap();
+            let account = Arc::<MemoryAccount>::default();
+            let budget = RequestBudget::new(RequestMemory::new(1 << 20, 0, account.clone()), usize::MAX);
+            let mut requests = request_frames(body, None, watch, budget, 100_000);
+
+            requests.next().await.unwrap().unwrap();
+            assert!(requests.next().now_or_never().is_none());
+            sleep(Duration::from_secs(1)).await;
+            assert_eq!(account.used(), 100_000);
+
+            sleep(Duration::from_secs(60)).await;
+            assert_eq!(account.used(), 0);
+            let error = requests.next().await.unwrap().unwrap_err();
+            assert_eq!(error.code(), Code::DeadlineExceeded);
         }
     }
 }

@@ -33,6 +33,7 @@ use tonic::{Code, Status};
 
 use super::paths::grpc_method;
 use super::request::{frames, method, request};
+use super::response::error_response;
 use super::stream::{JsonPart, MessageReader, error_line};
 use crate::context::{ConnectionGuard, ConnectionInfo};
 use crate::edge::dispatch::ServiceRouter;
@@ -78,7 +79,10 @@ pub(super) async fn handle(
     if let Some(token) = token(&headers) {
         headers.insert(header::AUTHORIZATION, token);
     }
-    let mut request = request(call, &headers, Body::empty()).expect("the path is a valid constant");
+    let mut request = match request(call, &headers, Body::empty()) {
+        Ok(request) => request,
+        Err(status) => return error_response(&status),
+    };
     if let Some(Extension(reached)) = reached {
         request.extensions_mut().insert(reached);
     }
