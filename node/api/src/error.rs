@@ -33,7 +33,8 @@ pub(crate) const STATE_UNAVAILABLE: &str = "synod: this member has no state to r
 /// UNKNOWN, ABORTED or RESOURCE_EXHAUSTED, and others take OUT_OF_RANGE for a compacted revision.
 pub(crate) const APPLIED_WITHOUT_RESPONSE: Code = Code::FailedPrecondition;
 
-/// Returns the error that sends a call to the client's next endpoint. The call must have had no effect.
+/// Returns the error that sends a call to the client's next endpoint. The call must have had no effect, or only one
+/// that its repetition takes over.
 pub(crate) fn redirect(cause: impl Display) -> Status {
     let cause = cause.to_string();
     let trailer = cause.parse().unwrap_or_else(|_| MetadataValue::from_static("synod"));
@@ -46,10 +47,14 @@ pub(crate) fn redirect(cause: impl Display) -> Status {
 /// Prepares the error of a gRPC call that etcd's Go client retries only after [`RETRY_NEXT_ENDPOINT`]. A [`redirect`]
 /// gets that text, and any other error is unchanged.
 pub(crate) fn into_write_status(error: Status) -> Status {
-    if !error.metadata().contains_key(REASON_TRAILER) {
+    if !is_redirect(&error) {
         return error;
     }
     Status::with_metadata(Code::Unavailable, RETRY_NEXT_ENDPOINT, error.metadata().clone())
+}
+
+pub(crate) fn is_redirect(error: &Status) -> bool {
+    error.metadata().contains_key(REASON_TRAILER)
 }
 
 /// Turns a [`redirect`] into an ordinary error, for a call that has already had an effect.

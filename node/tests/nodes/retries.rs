@@ -12,9 +12,12 @@ use proto::v3lockpb::lock_client::LockClient;
 use quorum::NodeId;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
-use tonic::Status;
+use tonic::metadata::MetadataMap;
+use tonic::{Extensions, Request, Status};
 
 use crate::keyspaces::get_with_retry;
+use crate::out_of_service::next_endpoint::assert_redirected;
+use crate::support::admin::{move_leader, run_ok, words};
 use crate::support::observe::eventually;
 use crate::support::{Cluster, Signal, put, read_prefix};
 
@@ -46,12 +49,17 @@ async fn prepare_queues(cluster: &Cluster, node: usize) {
 }
 
 fn join_queues(cluster: &Cluster, node: usize, lease: i64) -> QueueCalls {
+    join_queues_with(cluster, node, lease, &MetadataMap::new())
+}
+
+fn join_queues_with(cluster: &Cluster, node: usize, lease: i64, metadata: &MetadataMap) -> QueueCalls {
     let channel = cluster.members[node].channel();
     let (mut locks, mut elections) = (LockClient::new(channel.clone()), ElectionClient::new(channel));
     let name = QUEUES[0].into();
-    let lock = LockRequest { name, lease };
+    let lock = Request::from_parts(metadata.clone(), Extensions::new(), LockRequest { name, lease });
     let (name, value) = (QUEUES[1].into(), "me".into());
     let campaign = CampaignRequest { name, lease, value };
+    let campaign = Request::from_parts(metadata.clone(), Extensions::new(), campaign);
     [
         tokio::spawn(async move { locks.lock(lock).await.map(drop) }),
         tokio::spawn(async move { elections.campaign(campaign).await.map(drop) }),
@@ -134,6 +142,70 @@ async fn a_retry_keeps_its_place_in_the_queue_until_it_is_cancelled_itself() {
     eventually(&cluster, "the retry leaves the queues", has_left).await;
     revoke(&cluster, 0, 1).await;
     await_acquired(last).await;
+}
+
+/// Returns the header by which a node recognizes etcd's Go client.
+fn go_client() -> MetadataMap {
+    let mut metadata = MetadataMap::new();
+    metadata.insert("client-api-version", "3.6".parse().expect("text"));
+    metadata
+}
+
+async fn await_errors(calls: QueueCalls) -> Vec<Status> {
+    let mut errors = Vec::new();
+    for call in calls {
+        errors.push(call.await.expect("no panic").expect_err("the node no longer serves"));
+    }
+    errors
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiting_call_keeps_its_place_when_its_node_is_restarted_or_removed() {
+    let mut cluster = Cluster::start(3, "majority").await;
+    move_leader(&cluster, 1).await;
+    prepare_queues(&cluster, 0).await;
+    let first = join_queues_with(&cluster, 1, 2, &go_client());
+    await_waiting_calls(&cluster, 1, 2.0).await;
+    let last = join_queues(&cluster, 0, 3);
+    await_waiting_calls(&cluster, 0, 2.0).await;
+
+    cluster.members[1].stop();
+    cluster.members[1].start(false);
+    for error in await_errors(first).await {
+        assert_redirected(&error, "server stopped");
+    }
+    let second = join_queues_with(&cluster, 2, 2, &go_client());
+    await_waiting_calls(&cluster, 2, 2.0).await;
+    assert_eq!(read_queues(&cluster, 0).await, [[1, 2, 3]; 2]);
+
+    write(&cluster, 1, "k", "v").await;
+    run_ok(&cluster, &words("member remove n3 --accept-risk one-node-stops")).await;
+    for error in await_errors(second).await {
+        assert_redirected(&error, "server stopped");
+    }
+    let third = join_queues_with(&cluster, 1, 2, &go_client());
+    revoke(&cluster, 0, 1).await;
+    await_acquired(third).await;
+    assert_eq!(read_queues(&cluster, 0).await, [[2, 3]; 2]);
+
+    revoke(&cluster, 0, 2).await;
+    await_acquired(last).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiting_call_is_not_redirected_unless_it_is_repeated_with_its_lease() {
+    let mut cluster = Cluster::start(1, "majority").await;
+    prepare_queues(&cluster, 0).await;
+    let without_lease = join_queues_with(&cluster, 0, 0, &go_client());
+    let other_client = join_queues(&cluster, 0, 2);
+    await_waiting_calls(&cluster, 0, 4.0).await;
+
+    cluster.members[0].stop();
+    for calls in [without_lease, other_client] {
+        for error in await_errors(calls).await {
+            assert_eq!(error.message(), "etcdserver: server stopped");
+        }
+    }
 }
 
 /// Cancels a put at the node `offset` places after the leader, while that node is cut off.

@@ -15,6 +15,7 @@ use storage::machine::{Op, Put, Revision, Txn};
 use tonic::{Request, Response, Status};
 
 use super::convert::key_value;
+use super::lock_acquisition::follows_redirects;
 use super::lock_queue::created_at;
 use super::open_stream::needs_leader;
 use crate::Api;
@@ -24,8 +25,10 @@ type LeaderStream = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + 
 #[tonic::async_trait]
 impl Election for Api {
     async fn campaign(&self, request: Request<CampaignRequest>) -> Result<Response<CampaignResponse>, Status> {
+        let follows_redirects = follows_redirects(request.metadata());
         let (timeout, CampaignRequest { name, lease, value }) = self.admit(request)?;
-        let Some((place, revision)) = self.acquire(&name, lease, Some(&value), timeout).await? else {
+        let acquired = self.acquire(&name, lease, Some(&value), follows_redirects, timeout);
+        let Some((place, revision)) = acquired.await? else {
             return Err(Status::unknown("election: session is expired"));
         };
         let leader = LeaderKey {

@@ -5,16 +5,38 @@
 //!
 //! - A call deletes only the version of the key that it wrote itself, and only if it then had a predecessor.
 //! - Before a call succeeds, it replaces any such version of another call.
+//!
+//! A call that repeats an earlier one therefore continues with the same key and place in the queue. So a node that
+//! stops serving leaves the key of a waiting call, and [redirects](redirect) the call, if its client will repeat it.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use storage::machine::{Compare, CompareTarget, KvError, Op, Put, Revision, Txn};
-use tonic::Status;
+use tonic::metadata::MetadataMap;
+use tonic::{Code, Status};
 
 use super::lock_queue::{LockEntry, created_at};
 use crate::Api;
-use crate::error::{is_kv_error, without_redirect};
+use crate::error::{is_kv_error, is_redirect, redirect, without_redirect};
+
+/// The header that etcd's Go client adds in the interceptor that also retries calls.
+const GO_CLIENT_HEADER: &str = "client-api-version";
+
+/// Returns whether the client repeats a redirected call by itself. The key of any other client must leave the queue,
+/// because it would get the lock without its client's knowledge.
+pub(super) fn follows_redirects(metadata: &MetadataMap) -> bool {
+    metadata.contains_key(GO_CLIENT_HEADER)
+}
+
+/// Redirects a call whose local read or watch has ended because this node no longer serves.
+fn redirect_if_unavailable(error: Status) -> Status {
+    if error.code() == Code::Unavailable {
+        redirect(error.message())
+    } else {
+        error
+    }
+}
 
 /// How the wait for a queue entry has ended.
 enum WaitOutcome {
@@ -32,17 +54,30 @@ impl Api {
         name: &Bytes,
         lease: i64,
         value: Option<&Bytes>,
+        follows_redirects: bool,
         timeout: Duration,
     ) -> Result<Option<(LockEntry, Revision)>, Status> {
+        // Each call without a lease gets a new one, and so a new key.
+        let is_repeatable = follows_redirects && lease != 0;
         loop {
             let entry = self
                 .enqueue(name, lease, value.cloned().unwrap_or_default(), timeout)
                 .await?;
-            let outcome = self.wait_until_first(&entry, value, timeout).await;
-            match outcome.map_err(without_redirect)? {
-                WaitOutcome::First(revision) => return Ok(Some((entry, revision))),
-                WaitOutcome::Deleted => return Ok(None),
-                WaitOutcome::NotTakenOver => {}
+            let mut cleanup = DequeueGuard {
+                api: self,
+                entry: &entry,
+                mod_revision: None,
+            };
+
+            match self.wait_until_first(&mut cleanup, value, timeout).await {
+                Ok(WaitOutcome::First(revision)) => return Ok(Some((entry.clone(), revision))),
+                Ok(WaitOutcome::Deleted) => return Ok(None),
+                Ok(WaitOutcome::NotTakenOver) => {}
+                Err(error) if is_repeatable && is_redirect(&error) => {
+                    cleanup.mod_revision = None;
+                    return Err(error);
+                }
+                Err(error) => return Err(without_redirect(error)),
             }
         }
     }
@@ -50,10 +85,11 @@ impl Api {
     /// No read barrier is needed: this node has applied the creation of the entry, and so of all earlier entries.
     async fn wait_until_first(
         &self,
-        entry: &LockEntry,
+        cleanup: &mut DequeueGuard<'_>,
         value: Option<&Bytes>,
         timeout: Duration,
     ) -> Result<WaitOutcome, Status> {
+        let entry = cleanup.entry;
         let mut written = entry.existing.is_none().then_some(entry.revision);
         if let Some(existing) = &entry.existing
             && (value.is_some_and(|value| *value != existing.value)
@@ -64,16 +100,15 @@ impl Api {
             };
             written = Some(revision);
         }
-        let mut cleanup = DequeueGuard {
-            api: self,
-            entry,
-            mod_revision: None,
+
+        let wait = async {
+            while let (Some(predecessor), revision) = self.find_predecessor(entry, 0).await? {
+                cleanup.mod_revision = written;
+                self.wait_for_change(&predecessor.key, &Bytes::new(), revision).await?;
+            }
+            self.read_entry(entry).await
         };
-        while let (Some(predecessor), revision) = self.find_predecessor(entry, 0).await? {
-            cleanup.mod_revision = written;
-            self.wait_for_change(&predecessor.key, &Bytes::new(), revision).await?;
-        }
-        let acquired = match self.read_entry(entry).await? {
+        let acquired = match wait.await.map_err(redirect_if_unavailable)? {
             (Some(own), _)
                 if Some(own.mod_revision) != written && self.may_be_cleaned_up(entry, own.mod_revision).await? =>
             {
@@ -91,7 +126,7 @@ impl Api {
         match self.find_predecessor(entry, mod_revision).await {
             Ok((predecessor, _)) => Ok(predecessor.is_some()),
             Err(status) if is_kv_error(&status, KvError::Compacted) => Ok(true),
-            Err(status) => Err(status),
+            Err(status) => Err(redirect_if_unavailable(status)),
         }
     }
 
