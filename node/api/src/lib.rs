@@ -49,7 +49,7 @@ use std::time::{Duration, Instant};
 
 use axum::Router;
 use storage::machine::{RequestLimits, Revision};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 
 pub use client_ca_gate::{ClientCaGate, MissingCaError};
 pub use context::CertificateName;
@@ -81,6 +81,7 @@ use settings::{AllowedOrigins, DEFAULT_AUTH_TOKEN_TTL, EtcdVersion};
 use status::NodeStatus;
 
 use services::auth::{AuthChangeQueue, AuthRevision, OutdatedUsers, PasswordHasher, TokenRenewals};
+use services::snapshot_sender::DownloadLimit;
 
 use crate::probes::NodeKeyspaces;
 
@@ -155,9 +156,9 @@ struct ApiState {
     recent_clients: RecentClients,
     /// Permits that limit the number of concurrent snapshot streams. Each stream uses a thread and prevents old files
     /// from being deleted.
-    snapshots: Arc<Semaphore>,
+    snapshots: Arc<DownloadLimit>,
     /// The single permit for a backup in etcd's format. Only one runs at a time, because each needs disk space.
-    backups: Arc<Semaphore>,
+    backups: Arc<DownloadLimit>,
 }
 
 /// When this node last knew a leader with a quorum.
@@ -226,8 +227,8 @@ impl Api {
                 token_renewals: TokenRenewals::default(),
                 auth_changes: AuthChangeQueue::default(),
                 recent_clients: RecentClients::default(),
-                snapshots: Arc::new(Semaphore::new(MAX_CONCURRENT_SNAPSHOTS)),
-                backups: Arc::new(Semaphore::new(1)),
+                snapshots: DownloadLimit::new(MAX_CONCURRENT_SNAPSHOTS),
+                backups: DownloadLimit::new(1),
             }),
             max_reply_bytes: u32::MAX as usize,
             request_budget: RequestBudget::new(

@@ -57,6 +57,6 @@ impl Api {
             return Err(Status::failed_precondition(reason));
         }
         self.check_open().await?;
-        self.stream_state(true)
+        self.stream_state(true).await
     }
 }

@@ -160,7 +160,7 @@ impl Maintenance for Api {
         self.check_state_readable()?;
         self.confirm_authorized(timeout).await?;
         self.confirm_backup(timeout).await?;
-        let mut receiver = self.stream_state(native)?;
+        let mut receiver = self.stream_state(native).await?;
         // Wait for the first chunk, by which time the snapshot has been taken. The check below then sees permissions
         // that are at least as new as the snapshot.
         let first = receiver.recv().await.transpose()?;
@@ -246,15 +246,14 @@ impl Api {
 
     /// Starts a thread that streams the current state: in Synod's format if `native` is set, otherwise as an etcd
     /// backup.
-    pub(crate) fn stream_state(&self, native: bool) -> Result<mpsc::Receiver<SnapshotMessage>, Status> {
-        let permits = if native {
+    pub(crate) async fn stream_state(&self, native: bool) -> Result<mpsc::Receiver<SnapshotMessage>, Status> {
+        let limit = if native {
             &self.inner.snapshots
         } else {
             &self.inner.backups
         };
-        let permit = permits.clone().try_acquire_owned();
-        let permit = permit.map_err(|_| Status::resource_exhausted("etcdserver: too many requests"))?;
-        let (mut sender, receiver) = SnapshotSender::channel(self);
+        let (mut sender, receiver) = SnapshotSender::open(self, limit).await?;
+
         let api = self.clone();
         let work = move || {
             if native {
@@ -263,7 +262,6 @@ impl Api {
                 lower_thread_priority();
                 api.stream_backup(&mut sender);
             }
-            drop(permit);
         };
         let thread = std::thread::Builder::new().name("backup".to_owned()).spawn(work);
         thread.map_err(|error| Status::unavailable(format!("synod: failed to start a thread: {error}")))?;
