@@ -7,8 +7,8 @@ use bytes::Bytes;
 use quorum::NodeId;
 use storage::machine::auth::AuthState;
 use storage::machine::{
-    Alarms, CopyProgress, DeferredReads, KvError, Page, Range, RangeSummary, ReplyPages, Revision, StillWanted,
-    StoreHash, Txn, TxnReply,
+    Alarms, CopyProgress, DeferredReads, KvError, Page, Range, RangeSummary, ReadPin, ReplyPages, Revision,
+    StillWanted, StoreHash, Txn, TxnReply,
 };
 use storage::snapshot::SnapshotOrigin;
 use tokio::sync::watch;
@@ -58,6 +58,19 @@ pub trait AppliedState: Send + Sync + 'static {
     fn range(
         &self,
         range: &Range,
+        page: &mut dyn Page,
+        wanted: StillWanted<'_>,
+    ) -> Result<Option<(RangeSummary, Revision)>, StateReadError>;
+
+    /// Like [`AppliedState::range`], but ignores the compactions after the first read with `pin`, unless the state is
+    /// replaced.
+    ///
+    /// # Errors
+    /// As [`AppliedState::range`].
+    fn range_pinned(
+        &self,
+        range: &Range,
+        pin: &ReadPin,
         page: &mut dyn Page,
         wanted: StillWanted<'_>,
     ) -> Result<Option<(RangeSummary, Revision)>, StateReadError>;

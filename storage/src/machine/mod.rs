@@ -121,7 +121,7 @@ pub use copying::{
     MirrorOrigin, MirrorPage, MirrorRange, MirrorRejection, MirrorStep, SourceObservation, SwitchOutcome, SwitchStep,
     SyncRound,
 };
-pub use deferred_reads::{DeferredReads, ReadDelegate, ReplyPages};
+pub use deferred_reads::{DeferredReads, ReadDelegate, ReadPin, ReplyPages};
 pub use encoding::MAX_DEPTH;
 pub use error::KvError;
 pub use garbage_collector::{GarbageCollector, GcLimits, GcStepResult};

@@ -1,18 +1,19 @@
 //! Sends a range in key order that is too large for memory.
 //!
 //! A gRPC message begins with its length, so the range is read twice at one revision. The first pass divides it into
-//! pieces and measures them. The second reads each piece when the client has received the previous one. If the revision
-//! is compacted in between, the call fails.
+//! pieces and measures them. The second reads each piece when the client has received the previous one. The revision
+//! is pinned meanwhile, so a compaction fails the call only if its client has stalled.
 
-use std::sync::Arc;
-use std::time::Instant;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::FutureExt;
 use prost::Message;
 use proto::etcdserverpb::RangeResponse;
-use storage::machine::{KeyValueRef, Page, Range, StillWanted};
+use storage::machine::{KeyValueRef, Page, Range, ReadPin, StillWanted};
 use tokio::sync::watch;
+use tokio::time::timeout;
 use tonic::Status;
 use tracing::warn;
 
@@ -23,6 +24,9 @@ use crate::{Api, AppliedState};
 
 /// A piece ends with the key at which it reaches this size.
 const PIECE_BYTES: usize = 1 << 20;
+
+/// How long a client may take for one piece before its revision is unpinned. A pin delays garbage collection.
+const PIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The field `kvs` of a `RangeResponse`.
 const KEYS_TAG: u32 = 2;
@@ -90,12 +94,38 @@ impl Page for PieceEncoder {
     }
 }
 
+/// A pin that is released when this is dropped, or has not been renewed for [`PIN_TIMEOUT`]. A task owns the pin,
+/// because nothing polls the response of a stalled client.
+struct ExpiringPin {
+    pin: Weak<ReadPin>,
+    renewals: watch::Sender<()>,
+}
+
+impl ExpiringPin {
+    fn new(pin: Arc<ReadPin>) -> ExpiringPin {
+        let (renewals, mut renewed) = watch::channel(());
+        let weak = Arc::downgrade(&pin);
+        tokio::spawn(async move {
+            while let Ok(Ok(())) = timeout(PIN_TIMEOUT, renewed.changed()).await {}
+            drop(pin);
+        });
+        ExpiringPin { pin: weak, renewals }
+    }
+
+    /// Restarts the timeout. Returns `None` if the pin has expired.
+    fn renew(&self) -> Option<Arc<ReadPin>> {
+        self.renewals.send_replace(());
+        self.pin.upgrade()
+    }
+}
+
 /// A response that has been measured.
 struct PiecewiseResponse {
     api: Api,
     client: ClientBudget,
     until: Option<Instant>,
     range: Range,
+    pin: ExpiringPin,
     /// The parts of the message before and after its keys.
     front: Bytes,
     back: Bytes,
@@ -113,13 +143,17 @@ impl Api {
         until: Option<Instant>,
     ) -> Result<Arc<UnsentResponse>, Status> {
         let active = self.inner.range_streams.subscribe();
+        let pin = Arc::new(ReadPin::default());
         let measured = range.clone();
+        let measuring_pin = pin.clone();
         let measure = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
             let mut sizes = PieceSizes::default();
-            Ok(match store.range(&measured, &mut sizes, wanted)? {
-                Some(found) => Some(Ok((sizes, found))),
-                None => message_length(sizes.bytes).err().map(Err),
-            })
+            Ok(
+                match store.range_pinned(&measured, &measuring_pin, &mut sizes, wanted)? {
+                    Some(found) => Some(Ok((sizes, found))),
+                    None => message_length(sizes.bytes).err().map(Err),
+                },
+            )
         };
         let (sizes, (summary, revision)) = self.read_on_pool(until, measure).await??;
         if range.revision <= 0 {
@@ -144,6 +178,7 @@ impl Api {
             client: client.clone(),
             until,
             range,
+            pin: ExpiringPin::new(pin),
             front: front.into(),
             back: back.encode_to_vec().into(),
             pieces: sizes.pieces,
@@ -184,7 +219,9 @@ impl PiecewiseResponse {
     }
 
     async fn encode(&self, size: PieceSize, key: Bytes) -> Result<PieceEncoder, Status> {
-        // Only a read that ends by itself, at its limit, notices a concurrent compaction.
+        // A new pin works unless the revision has been compacted.
+        let pin = self.pin.renew().unwrap_or_default();
+        // Without a valid pin, only a read that ends by itself, at its limit, notices a concurrent compaction.
         let range = Range {
             key,
             limit: size.keys,
@@ -192,7 +229,7 @@ impl PiecewiseResponse {
         };
         let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
             let mut encoder = PieceEncoder::default();
-            Ok(store.range(&range, &mut encoder, wanted)?.map(|_| encoder))
+            Ok(store.range_pinned(&range, &pin, &mut encoder, wanted)?.map(|_| encoder))
         };
         let encoder = self.api.read_on_pool(self.until, read).await?;
 
@@ -211,5 +248,28 @@ impl PiecewiseResponse {
             let piece = response.clone().read_piece(index, key.clone());
             piece.map(move |piece| piece.inspect_err(log).ok()).boxed()
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pin_lasts_until_its_client_stalls_or_its_response_ends() {
+        let slow = ExpiringPin::new(Arc::default());
+        for _ in 0..10 {
+            sleep(PIN_TIMEOUT / 2).await;
+            assert!(slow.renew().is_some());
+        }
+        sleep(PIN_TIMEOUT * 2).await;
+        assert!(slow.renew().is_none());
+
+        let pin = Arc::new(ReadPin::default());
+        drop(ExpiringPin::new(pin.clone()));
+        sleep(PIN_TIMEOUT / 2).await;
+        assert_eq!(Arc::strong_count(&pin), 1);
     }
 }

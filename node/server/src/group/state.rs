@@ -13,7 +13,7 @@ use engine::guard::StateErrorHandler;
 use engine::requests::RequestHandle;
 use storage::machine::auth::AuthState;
 use storage::machine::{
-    Alarms, CopyProgress, DeferredReads, Page, Range, RangeSummary, ReadError, Reader, ReplyPages, Revision,
+    Alarms, CopyProgress, DeferredReads, Page, Range, RangeSummary, ReadError, ReadPin, Reader, ReplyPages, Revision,
     StillWanted, StoreHash, Txn, TxnReply,
 };
 use storage::snapshot::{CHUNK_BYTES, SnapshotOrigin, SnapshotSource};
@@ -126,6 +126,16 @@ impl AppliedState for LocalState {
         wanted: StillWanted<'_>,
     ) -> Result<Option<(RangeSummary, Revision)>, StateReadError> {
         self.read(wanted, |reader| reader.page_while(range, page, wanted))
+    }
+
+    fn range_pinned(
+        &self,
+        range: &Range,
+        pin: &ReadPin,
+        page: &mut dyn Page,
+        wanted: StillWanted<'_>,
+    ) -> Result<Option<(RangeSummary, Revision)>, StateReadError> {
+        self.read(wanted, |reader| reader.page_pinned(range, pin, page, wanted))
     }
 
     fn read_txn(

@@ -3,21 +3,24 @@
 use std::process::Command;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use prost::Message;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{
-    DeleteRangeRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, PutRequest, RangeRequest,
-    RangeResponse,
+    CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    PutRequest, RangeRequest, RangeResponse, SnapshotRequest, SnapshotResponse,
 };
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status, Streaming};
 
 use super::{put_with_retry, retry_until_ok};
-use crate::support::{Cluster, http_request, put};
+use crate::support::{Cluster, TIMEOUT, http_request, put};
 
 /// Together, the values are larger than the memory for responses.
 const KEYS: usize = 80;
@@ -210,13 +213,64 @@ async fn a_list_that_exceeds_the_memory_is_sent_in_pieces_unless_it_is_sorted() 
         assert_eq!(status.code(), Code::ResourceExhausted, "{status}");
     }
 
-    // While a client pauses, the node holds only a piece, and later writes do not change the response.
+    // While a client pauses, the node holds only a piece, and later writes and compactions do not change the response.
     let mut body = start_call(&cluster, "KV/Range", &list(0, SortTarget::Key)).await;
     await_in_flight(&cluster, |bytes| (VALUE_BYTES as u64..4 << 20).contains(&bytes)).await;
     client.put(put("k79", "later")).await.expect("a put");
+    let written = client.put(put("a", "")).await.expect("a put").into_inner();
+    let revision = written.header.expect("a header").revision;
+    let compaction = |revision, physical| CompactionRequest { revision, physical };
+    client
+        .compact(compaction(revision - 1, false))
+        .await
+        .expect("a compaction");
     let (message, status) = read_to_end(&mut body).await;
     assert_eq!(status.code(), Code::Ok, "{status}");
     assert!(RangeResponse::decode(&message[5..]).expect("a response").kvs == expected);
+
+    let collected = timeout(TIMEOUT, client.compact(compaction(revision, true))).await;
+    collected
+        .expect("the list has released its revision")
+        .expect("a compaction");
+}
+
+async fn start_download(cluster: &Cluster, is_native: bool) -> Streaming<SnapshotResponse> {
+    let mut request = Request::new(SnapshotRequest {});
+    if is_native {
+        request.metadata_mut().insert(backup::FORMAT_HEADER, 1.into());
+    }
+
+    let mut client = MaintenanceClient::new(cluster.members[0].channel());
+    client.snapshot(request).await.expect("a download").into_inner()
+}
+
+async fn finish_download(mut download: Streaming<SnapshotResponse>) -> Code {
+    loop {
+        match download.message().await {
+            Ok(Some(_)) => {}
+            Ok(None) => return Code::Ok,
+            Err(status) => return status.code(),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stalled_snapshot_download_yields_to_a_waiting_one() {
+    let cluster = Cluster::start(1, "majority").await;
+    crate::catch_up::fill(&cluster, 0, 16).await;
+
+    let check = async |is_native, permits| {
+        let mut stalled = Vec::new();
+        for _ in 0..permits {
+            stalled.push(start_download(&cluster, is_native).await);
+        }
+        let waiting = start_download(&cluster, is_native).await;
+        assert_eq!(finish_download(waiting).await, Code::Ok);
+
+        let codes = join_all(stalled.into_iter().map(finish_download)).await;
+        assert!(codes.contains(&Code::DeadlineExceeded), "{codes:?}");
+    };
+    tokio::join!(check(false, 1), check(true, 2));
 }
 
 /// Starts a call, of whose response only the first window is sent until the test reads it.

@@ -20,7 +20,7 @@ use storage::machine::auth::{AuthChange, AuthState};
 use storage::machine::reply::CommandResult;
 use storage::machine::watch::WatchLimits;
 use storage::machine::{
-    self, Alarms, DeferredReads, GuardedCommand, Page, Range, RangeSummary, ReadError, Reader, ReplyPages,
+    self, Alarms, DeferredReads, GuardedCommand, Page, Range, RangeSummary, ReadError, ReadPin, Reader, ReplyPages,
     RequestLimits, Revision, StateMachine, StillWanted, StoreHash, Txn, TxnReply,
 };
 use storage::snapshot::{CHUNK_BYTES, SnapshotOrigin, SnapshotSource};
@@ -358,6 +358,16 @@ impl AppliedState for InMemoryState {
             return Ok(None);
         }
         found(self.reader.page_while(range, page, wanted))
+    }
+
+    fn range_pinned(
+        &self,
+        range: &Range,
+        pin: &ReadPin,
+        page: &mut dyn Page,
+        wanted: StillWanted<'_>,
+    ) -> Result<Option<(RangeSummary, Revision)>, StateReadError> {
+        found(self.reader.page_pinned(range, pin, page, wanted))
     }
 
     fn read_txn(

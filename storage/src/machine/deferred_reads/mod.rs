@@ -11,7 +11,7 @@ mod pins;
 mod tests;
 
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use paxos::CommandId;
@@ -23,6 +23,7 @@ use super::command::Range;
 use super::error::KvError;
 use super::range::{Page, RangeSummary};
 use super::reader::{ReadError, Reader};
+use super::reply::Revision;
 use super::span::KeySpan;
 use super::view::{ReadView, StillWanted};
 use crate::tables::{Tables, TablesError};
@@ -45,6 +46,11 @@ pub trait ReplyPages: Page {
     /// Ends the keys of the operation.
     fn end(&mut self, summary: RangeSummary);
 }
+
+/// Keeps the revisions that exist at its [first use](Reader::page_pinned) readable, even if the store is compacted.
+/// Garbage collection waits until this is dropped.
+#[derive(Debug, Default)]
+pub struct ReadPin(OnceLock<CompactionPin>);
 
 /// What one command has left to read. Garbage collection waits until this is dropped.
 #[derive(Debug)]
@@ -136,6 +142,30 @@ impl<T: Tables> StateMachine<T> {
 }
 
 impl<T: Tables> Reader<T> {
+    /// Like [`Reader::page_while`], but ignores the compactions after the first read with `pin`. A pin that another
+    /// state has used first has no effect.
+    ///
+    /// # Errors
+    /// Fails as [`Reader::page_while`] does.
+    pub fn page_pinned(
+        &self,
+        range: &Range,
+        pin: &ReadPin,
+        page: &mut dyn Page,
+        wanted: StillWanted<'_>,
+    ) -> Result<(RangeSummary, Revision), ReadError> {
+        let pins = &self.shared().pins;
+        let pin = pin.0.get_or_init(|| pins.pin_published(|| self.progress().compacted));
+        if !pins.has_issued(pin) {
+            return self.page_while(range, page, wanted);
+        }
+
+        let now = self.revision();
+        let revision = range.read_revision(now.0, **pin)?;
+        page.clear();
+        Ok((range.read_into(&self.view(now.0, wanted), revision, page)?, now))
+    }
+
     /// Reads the keys that the reply of a command lacks. Fails as [`Reader::page_while`] does.
     ///
     /// # Errors

@@ -172,3 +172,35 @@ fn garbage_collection_waits_for_deferred_reads() {
     let overwrite: fn() = || compare_with_immediate_reads((0..3).map(|value| vec![put("a".into(), value)]).collect());
     assert_killed(&[(StorageMutant::PinIgnored, overwrite, "a deferred read differs")]);
 }
+
+#[test]
+fn a_pinned_revision_stays_readable_until_the_pin_is_dropped() {
+    let mut machine = StateMachine::open(MemoryTables::new(), 1 << 10).unwrap();
+    let write = |value| Command::Txn(txn(vec![put("a".into(), value)]));
+    apply(&mut machine, &write(1));
+    let range = Range {
+        key: "a".into(),
+        revision: machine.progress().revision.0,
+        ..Range::default()
+    };
+    let read = |machine: &StateMachine<MemoryTables>, pin: &ReadPin| {
+        let mut found: Vec<KeyValue> = Vec::new();
+        let read = machine.reader().page_pinned(&range, pin, &mut found, &|| true);
+        read.map(|_| found)
+    };
+    let pin = ReadPin::default();
+    let expected = read(&machine, &pin).unwrap();
+    assert_eq!(expected.len(), 1);
+
+    apply(&mut machine, &write(2));
+    let revision = machine.progress().revision.0;
+    apply(&mut machine, &Command::Compact(Compact { revision }));
+    collect_garbage(&machine);
+    assert_eq!(read(&machine, &pin), Ok(expected));
+    assert_eq!(read(&machine, &ReadPin::default()), Err(KvError::Compacted.into()));
+    assert_eq!(read(&reopened(&machine), &pin), Err(KvError::Compacted.into()));
+
+    drop(pin);
+    collect_garbage(&machine);
+    assert_eq!(machine.reader().collected_revision(), revision);
+}
