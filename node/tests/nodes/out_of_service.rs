@@ -97,4 +97,8 @@ async fn a_follower_whose_disk_hangs_sends_its_clients_away_until_it_recovers() 
     })
     .await;
     put_with_retry(&cluster, node.clients, put("key", "2")).await;
+
+    let mut watcher = Watcher::open(&node.endpoint(), false).await;
+    watcher.watch("other", "").await;
+    assert!(watcher.next().await.expect("a watch").created);
 }

@@ -84,6 +84,7 @@ pub(super) enum WatchCommand {
     ProgressTick(u64),
     MailboxDrained(u64),
     CloseAll(CloseReason),
+    RejectNewStreams,
 }
 
 #[derive(Default)]
@@ -313,10 +314,8 @@ impl<T: Tables> DispatcherThread<T> {
             WatchCommand::Progress(stream) => self.hub.request_progress(stream),
             WatchCommand::ProgressTick(stream) => self.hub.send_periodic_progress(stream),
             WatchCommand::MailboxDrained(stream) => self.hub.on_mailbox_space(stream),
-            WatchCommand::CloseAll(why) => {
-                self.closed |= why == CloseReason::Stopping;
-                self.hub.close_streams(why);
-            }
+            WatchCommand::CloseAll(why) => self.hub.close_streams(why),
+            WatchCommand::RejectNewStreams => self.closed = true,
         }
     }
 

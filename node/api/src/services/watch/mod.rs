@@ -95,6 +95,7 @@ impl Api {
             () = self.monitor_stream_conditions(watches) => {}
             () = stopped(stop) => {}
         }
+        watches.send(dispatcher::WatchCommand::RejectNewStreams);
         watches.close_all(CloseReason::Stopping);
     }
 
