@@ -95,17 +95,23 @@ fn a_cluster_stays_as_its_administrator_asks_through_a_series_of_procedures() {
         return;
     }
     let (output, report) = run(&["--lifetime", "12", "--seed", "13"]);
-    assert!(
-        output.status.success(),
-        "{}\n{report:#}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{log}\n{report:#}");
     let changes = report["changes"].as_object().expect("a map");
     let done: u64 = changes.values().filter_map(|counts| counts["done"].as_u64()).sum();
     assert!(
         done >= 8 && report["operations_done"].as_u64() > Some(100),
         "{report:#}"
     );
+
+    if let Some(line) = log.lines().find(|line| line.starts_with("LEFT OUT: ")) {
+        eprintln!("{line}");
+        return;
+    }
+    for what in ["kube-apiserver requests served", "kube-apiserver events received"] {
+        let count = report["watches_and_leases"][what].as_u64();
+        assert!(count > Some(100), "{what}: {report:#}");
+    }
 }
 
 /// One test for each kind of sabotage, with the properties that it may violate first.

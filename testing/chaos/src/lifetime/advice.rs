@@ -30,7 +30,10 @@ impl Lifetime {
         let (begun, mut advised, mut followed) = (Instant::now(), Instant::now(), Vec::new());
         loop {
             let mut violation = match self.check_all().await {
-                Ok(()) => return self.check_violations(),
+                Ok(verdict) => {
+                    self.check_violations()?;
+                    return self.check_application(&verdict).await;
+                }
                 Err(CheckError::Mismatch(violation)) => violation,
                 Err(CheckError::Fatal(error)) => return Err(error),
             };

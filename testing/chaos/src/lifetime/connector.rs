@@ -99,6 +99,14 @@ impl Connector {
     }
 }
 
+pub(super) fn load_roots(file: &Path) -> anyhow::Result<RootCertStore> {
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_file_iter(file)? {
+        roots.add(certificate?)?;
+    }
+    Ok(roots)
+}
+
 /// Connects to one host, whatever the server name is.
 #[derive(Clone)]
 struct Dialer {
@@ -110,10 +118,7 @@ struct Dialer {
 
 impl Dialer {
     fn tls_config(&self) -> anyhow::Result<ClientConfig> {
-        let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_file_iter(self.directory.join(CLUSTER).join("ca/ca.pem"))? {
-            roots.add(certificate?)?;
-        }
+        let roots = load_roots(&self.directory.join(CLUSTER).join("ca/ca.pem"))?;
         let builder = ClientConfig::builder_with_provider(transport::pem::provider())
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots);

@@ -5,12 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use layout::Ports;
 use testkit::Member;
 
+use super::application::{Disruptions, KUBERNETES, KUBERNETES_PORT};
 use super::connector::Connector;
 use super::namespaces::{self, Host};
 
@@ -41,6 +42,7 @@ pub(super) struct Deployment {
     pub(super) old: Option<PathBuf>,
     pub(super) machines: BTreeMap<u64, Machine>,
     pub(super) connector: Arc<Connector>,
+    pub(super) disruptions: Disruptions,
     last_host: u16,
 }
 
@@ -55,6 +57,7 @@ impl Deployment {
             synod: synod.to_owned(),
             old,
             machines: BTreeMap::new(),
+            disruptions: Disruptions::default(),
             last_host: 0,
         })
     }
@@ -156,14 +159,26 @@ impl Deployment {
         member.edit_settings(|settings| settings.replace("\"0.0.0.0:", &format!("\"{}:", host.address())));
         member.arguments = Vec::from_iter(bootstrap.clone().into_iter().chain(join));
         member.set(&format!("data_dir={}", member.data().display()));
+        member.set(&format!(
+            "listen.keyspaces={KUBERNETES}={}:{KUBERNETES_PORT}",
+            host.address()
+        ));
         member.try_start(false).context("cannot start a node")?;
+        self.disruptions.on_out_of_service(node, Instant::now());
         self.connector.set_host(node, Some(host));
         Ok(())
     }
 
     pub(super) fn kill(&mut self, node: u64) {
         self.connector.set_host(node, None);
-        self.machine(node).member.kill();
+
+        let member = &mut self.machine(node).member;
+        let was_alive = member.is_alive();
+        let start = Instant::now();
+        member.kill();
+        if was_alive {
+            self.disruptions.on_kill(node, start..=Instant::now());
+        }
     }
 
     /// Replaces a stopped node's volume with an empty one.
@@ -175,6 +190,11 @@ impl Deployment {
 
     /// Shrinks a volume until less than the reserve is free, or enlarges it again.
     pub(super) fn set_full(&mut self, node: u64, is_full: bool) -> anyhow::Result<()> {
+        if is_full {
+            self.disruptions.on_failure(node, Instant::now());
+            self.disruptions.on_out_of_service(node, Instant::now());
+        }
+
         let data = self.machine(node).member.data();
         let full = namespaces::used_bytes(&data)? + RESERVE_BYTES * 7 / 8;
         namespaces::mount_volume(&data, if is_full { full } else { VOLUME_BYTES }, true)

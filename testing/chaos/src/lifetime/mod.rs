@@ -7,10 +7,12 @@
 //! | [`schedule`], [`procedures`] | the order of the procedures, and what disturbs them; their commands |
 //! | [`intent`], [`ledger`] | what the administrator has asked for; what each keyspace has acknowledged |
 //! | [`connector`], [`writer`] | TLS connections; the client of each keyspace |
+//! | [`application`] | a kube-apiserver, which must lose no request and no event |
 //! | [`checks`], [`advice`] | compares the cluster with those models; follows its advice until they match |
 
 mod administration;
 mod advice;
+mod application;
 mod checks;
 mod command;
 mod connector;
@@ -34,6 +36,7 @@ use crate::key_history::{KeyHistory, OperationStats};
 use crate::report::RoundResult;
 use crate::round::RoundConfig;
 use crate::workload::Workload;
+use application::Application;
 use command::CommandLine;
 use connector::WorkloadTarget;
 use deployment::Deployment;
@@ -67,6 +70,9 @@ struct Lifetime {
     /// The client of each keyspace, except that of the workload.
     writers: BTreeMap<String, RunningWriter>,
     workload: Option<Workload<WorkloadTarget>>,
+    /// Whether kube-apiserver is installed.
+    has_application: bool,
+    application: Option<Application>,
     /// The statistics of the workloads that have ended.
     tally: OperationStats,
     watch_counts: BTreeMap<&'static str, u64>,
@@ -100,6 +106,8 @@ pub(crate) async fn run(config: RoundConfig<'_>, plan: LifetimePlan) -> anyhow::
         intent: Intent::default(),
         writers: BTreeMap::new(),
         workload: None,
+        has_application: application::is_available(),
+        application: None,
         tally: OperationStats::default(),
         watch_counts: BTreeMap::new(),
         history: Arc::new(KeyHistory::open(&config.directory.join("history.jsonl"))?),
@@ -119,6 +127,7 @@ pub(crate) async fn run(config: RoundConfig<'_>, plan: LifetimePlan) -> anyhow::
         result = lifetime.run_procedures(&plan) => result,
         Ok(_) = interrupted.wait_for(|interrupted| *interrupted) => Ok(()),
     };
+    lifetime.application = None;
     lifetime.stop_workload().await;
     match result {
         Ok(()) => {}

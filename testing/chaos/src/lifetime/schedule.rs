@@ -9,8 +9,8 @@ use super::{DrillResult, Lifetime, LifetimePlan};
 
 const MIN_MEMBERS: usize = 4;
 const MAX_MEMBERS: usize = 6;
-/// Including `default`, that of the workload, and deleted ones.
-const MAX_KEYSPACES: usize = 6;
+/// Including `default`, those of the workload and the application, and deleted ones.
+const MAX_KEYSPACES: usize = 7;
 
 /// A procedure of the manual.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]

@@ -51,8 +51,8 @@ struct EndpointStatus {
 }
 
 impl Lifetime {
-    /// Runs every check once, the quickest first.
-    pub(super) async fn check_all(&mut self) -> CheckResult {
+    /// Runs every check once, the quickest first. Returns the verdict.
+    pub(super) async fn check_all(&mut self) -> CheckResult<Verdict> {
         for node in self.intent.present() {
             self.deployment.machine(node).is_endpoint = true;
         }
@@ -69,7 +69,7 @@ impl Lifetime {
         let name = self.sampler().pick(&names).clone();
         self.check_backup(&name).await?;
         self.tolerates_a_node = verdict.tolerates_a_node();
-        Ok(())
+        Ok(verdict)
     }
 
     /// Returns a generator that draws the same in each attempt, so that a check cannot pass by trying something else.
@@ -112,7 +112,11 @@ impl Lifetime {
             match self.check_status().await {
                 Err(CheckError::Mismatch(violation)) => self.pause(begun, violation).await?,
                 Err(CheckError::Fatal(error)) => return Err(error),
-                Ok(_) => break,
+                Ok(_) => {
+                    let running = self.deployment.running();
+                    self.deployment.disruptions.on_votes(&running);
+                    break;
+                }
             }
         }
         Ok(())

@@ -71,6 +71,7 @@ impl Lifetime {
         self.write_files(&format!("certs client --dir {TENANT} --name {APPLICATION}"))
             .await?;
         self.start_workload().await?;
+        self.create_application_keyspace().await?;
         self.create().await?;
         self.create().await?;
         self.converge().await

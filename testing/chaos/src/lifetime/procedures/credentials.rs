@@ -37,6 +37,12 @@ impl Lifetime {
             self.require(&format!("certs rotate-ca --dir {CLUSTER}{skipped}"))
                 .await?;
             self.earlier.remove("certs rotate-ca");
+
+            // Clients must trust the new CA before the next step.
+            if self.intent.trusts_two_cas {
+                self.pause_application().await?;
+                self.resume_application().await?;
+            }
         }
         Ok(true)
     }

@@ -8,7 +8,7 @@ use crate::lifetime::{DrillResult, Lifetime};
 
 impl Lifetime {
     /// Returns the flags for a new keyspace that must work now, even if the cluster survives no failure.
-    pub(super) fn flags_for_present_nodes(&self) -> String {
+    pub(in crate::lifetime) fn flags_for_present_nodes(&self) -> String {
         let risks = "--accept-risk one-node-stops --accept-risk one-disk";
         match (self.intent.lost.is_empty(), self.tolerates_a_node) {
             (true, true) => "--all-nodes --system majority".to_owned(),
@@ -20,7 +20,12 @@ impl Lifetime {
         }
     }
 
-    pub(super) async fn create_keyspace(&mut self, name: &str, access: Access, flags: &str) -> DrillResult<bool> {
+    pub(in crate::lifetime) async fn create_keyspace(
+        &mut self,
+        name: &str,
+        access: Access,
+        flags: &str,
+    ) -> DrillResult<bool> {
         let protection = match access {
             Access::Open => "",
             Access::Password => " --root-password-file password",

@@ -42,22 +42,31 @@ impl Lifetime {
                 // It fails if no other node can lead. The node is drained anyway.
                 self.request(&drain).await?;
             }
-            self.deployment.machine(node).member.try_signal(Signal::TERM);
-            let begun = Instant::now();
-            while self.deployment.machine(node).member.is_alive() {
-                if begun.elapsed() > TIMEOUT {
-                    return Err(Violation::new(NODES_STOP, format!("n{node} still runs")).into());
-                }
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-            self.deployment.kill(node);
+            self.stop_node(node).await?;
             if upgrade {
                 self.deployment.machine(node).member.binary = self.deployment.synod.clone();
+                self.deployment.disruptions.on_upgrade(node);
             }
             self.deployment.start(node, None)?;
             self.await_votes().await?;
         }
         Ok(true)
+    }
+
+    /// Sends a node SIGTERM, and waits for its exit.
+    pub(super) async fn stop_node(&mut self, node: u64) -> DrillResult {
+        let begun = Instant::now();
+        self.deployment.disruptions.on_failure(node, begun);
+        self.deployment.machine(node).member.try_signal(Signal::TERM);
+
+        while self.deployment.machine(node).member.is_alive() {
+            if begun.elapsed() > TIMEOUT {
+                return Err(Violation::new(NODES_STOP, format!("n{node} still runs")).into());
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        self.deployment.kill(node);
+        Ok(())
     }
 
     async fn add_host(&mut self, node: u64, host: Host) -> DrillResult {

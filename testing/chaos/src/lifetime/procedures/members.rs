@@ -1,6 +1,6 @@
 //! Adds, removes, exchanges, promotes and demotes members.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use layout::Ports;
@@ -16,6 +16,9 @@ use crate::lifetime::{DrillResult, Lifetime};
 use crate::plan::REGIONS;
 
 const REMOVAL_ENDS: &str = "a removed node learns that it can be shut down";
+
+/// How long a removed node keeps running if it is not switched off at once.
+const SHUTDOWN_DELAY: Duration = Duration::from_secs(3);
 
 impl Lifetime {
     /// Returns the flag that a change of the voters needs if the quorum system of `default` depends on their number.
@@ -82,7 +85,7 @@ impl Lifetime {
         self.promote(node).await
     }
 
-    /// Runs a command that removes nodes, and switches them off as soon as it has succeeded.
+    /// Runs a command that removes nodes, and switches them off once it has succeeded.
     async fn remove_with(&mut self, nodes: &[u64], line: &str) -> DrillResult<bool> {
         let is_removed = self.request(line).await?;
         for node in nodes.iter().filter(|_| is_removed) {
@@ -91,9 +94,14 @@ impl Lifetime {
         Ok(is_removed)
     }
 
+    /// Kills a removed node at once, or half of the time stops it later, while clients still have it as an endpoint.
     async fn switch_off(&mut self, node: u64) -> DrillResult {
         self.deployment.machine(node).is_endpoint = false;
         self.check_departure(node).await?;
+        if self.random.chance(500) {
+            tokio::time::sleep(SHUTDOWN_DELAY).await;
+            self.stop_node(node).await?;
+        }
         self.disturbance.take_if(|it| *it == Disturbance::NodeDown(node));
         Ok(self.deployment.remove_machine(node)?)
     }
@@ -106,6 +114,7 @@ impl Lifetime {
     pub(in crate::lifetime) async fn shrink(&mut self) -> DrillResult<bool> {
         let node = *self.random.pick(&self.intent.present());
         self.deployment.machine(node).is_endpoint = false;
+        self.deployment.disruptions.on_removal(node, Instant::now());
         if self.try_etcdctl("remove", node).await? {
             // That waits only for `default`. The node's log tells when the other keyspaces have followed.
             self.repair_disturbance()?;
@@ -131,6 +140,7 @@ impl Lifetime {
         let new = self.add_node(&self.intent.members[&old].region.clone()).await?;
         self.deployment.machine(new).is_endpoint = true;
         self.deployment.machine(old).is_endpoint = false;
+        self.deployment.disruptions.on_removal(old, Instant::now());
         let line = format!("member promote n{new} --remove n{old}{}", self.system_flag());
         self.remove_with(&[old], &line).await
     }

@@ -55,6 +55,10 @@ impl Lifetime {
     }
 
     pub(in crate::lifetime) async fn lose_site(&mut self) -> DrillResult<bool> {
+        // A recovery may discard writes, which the API server would keep in its cache.
+        self.pause_application().await?;
+        self.application = None;
+
         // A keyspace without a replica is restored from its archive, which must have begun.
         let mut archives = BTreeMap::new();
         for name in self.tenant_keyspaces() {
@@ -111,6 +115,7 @@ impl Lifetime {
         if self.workload.is_none() {
             self.start_workload().await?;
         }
+        self.create_application_keyspace().await?;
         Ok(true)
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::Context;
 
 use crate::key_history::KeyHistory;
+use crate::lifetime::application::KUBERNETES;
 use crate::lifetime::connector::{APPLICATION, WorkloadTarget};
 use crate::lifetime::writer::Access;
 use crate::lifetime::{DrillResult, Lifetime};
@@ -20,7 +21,7 @@ impl Lifetime {
     /// Replaces the keyspace of a workload that has stopped, and starts the clients.
     pub(super) async fn start_workload(&mut self) -> DrillResult {
         let mut unused = self.intent.keyspace_names(false);
-        unused.retain(|name| !self.writers.contains_key(name));
+        unused.retain(|name| !self.writers.contains_key(name) && name != KUBERNETES);
         for name in unused {
             self.require(&format!("keyspace delete {name} --accept-risk lost-writes"))
                 .await?;
@@ -74,6 +75,9 @@ impl Lifetime {
             self.restart(true).await?;
             self.converge().await?;
         }
+        self.pause_application().await?;
+        self.application = None;
+
         let workload = self.workload.as_mut().context("no workload runs")?;
         workload.finish_operations().await;
         let (name, connector) = (workload.target.keyspace.clone(), &self.deployment.connector);
