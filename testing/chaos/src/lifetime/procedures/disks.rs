@@ -1,6 +1,6 @@
 //! Fills disks, and damages replicas.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use testkit::divergence::{corrupt_value, insert_key};
@@ -11,8 +11,11 @@ use crate::lifetime::{DrillResult, Lifetime};
 
 const FULL_DISKS_SHOW: &str = "synod status reports a full disk";
 
+/// Long enough for the application to send several writes to each full node.
+const FULL_DURATION: Duration = Duration::from_secs(2);
+
 impl Lifetime {
-    /// Fills some disks, and enlarges them once the status has reported that.
+    /// Fills some disks, and enlarges them soon after the status has reported that.
     pub(in crate::lifetime) async fn fill_disk(&mut self) -> DrillResult<bool> {
         let mut nodes = self.deployment.running();
         self.random.shuffle(&mut nodes);
@@ -27,6 +30,7 @@ impl Lifetime {
                 .await?;
         }
         self.await_check(async |this| this.check_agreement().await).await?;
+        tokio::time::sleep(FULL_DURATION).await;
         nodes
             .iter()
             .try_for_each(|node| self.deployment.set_full(*node, false))?;
