@@ -92,18 +92,23 @@ impl Context {
 impl Replica {
     /// A1: promises `ballot` unless a higher one was promised, and reports the votes from `first` on.
     pub(crate) fn on_prepare(&mut self, from: MemberId, ballot: Ballot, first: Slot, release: Option<LeaseRelease>) {
+        // Lowering the promise would let this acceptor vote in ballots that it has promised another candidate to
+        // reject.
         if self.acceptor.is_superseded(ballot) && !mutated(Mutant::PromiseLowered) {
             return self.reject(from, ballot);
         }
         if !self.may_vote() || self.cannot_serve(first) {
             return;
         }
+
         let mut records = Vec::new();
         if ballot != self.acceptor.promised {
+            // D3, D4: the holder of a lease serves reads alone, so no other leader may be elected before it expires.
             let wait = self.leases.promise_delay(&self.cx, ballot, release);
             if !wait.is_zero() {
                 return self.report_withheld(ballot, wait);
             }
+
             self.observe(ballot);
             if release.is_some() {
                 self.cx.event(Event::Called(ballot));
@@ -111,20 +116,22 @@ impl Replica {
             self.leases.forget_grant(ballot);
             records.push(self.acceptor.promise(ballot));
         }
+
         if from == self.cx.me() {
             self.mark_prepares_sent(ballot);
         } else {
             self.yield_to_candidate();
         }
+
         let page = (from, ballot, first);
-        if self
-            .acceptor
-            .pending_page
-            .is_some_and(|(pending, write)| pending == page && write > self.cx.persisted())
+        if let Some((pending, write)) = self.acceptor.pending_page
+            && pending == page
+            && write > self.cx.persisted()
         {
             // L9: the same page is already waiting for the disk, and is sent when that write is durable (A3).
             return;
         }
+
         self.acceptor.pending_page = Some((page, self.cx.next_write()));
         let promise = self.promise_page(ballot, first);
         let reply = self.cx.envelope(from, promise);
@@ -168,6 +175,7 @@ impl Replica {
         let mut votes = Vec::new();
         let mut bytes = 0;
         let mut to = None;
+
         // L7: chosen slots are not reported as votes; the candidate fetches them.
         let mut slot = first.max(self.cx.log.chosen().next());
         wrong!(OnlyLastReported => slot = slot.max(last));
@@ -202,8 +210,11 @@ impl Replica {
             slot = slot.next();
         }
         wrong!(VotesUnreported => votes.clear());
-        let (mut chosen, mut trimmed) = (self.cx.log.chosen(), self.cx.log.trimmed());
+
+        let mut chosen = self.cx.log.chosen();
+        let mut trimmed = self.cx.log.trimmed();
         wrong!(PrefixUnreported => (chosen, trimmed) = (Slot::ZERO, Slot::ZERO));
+
         Message::Promise(message::Promise {
             ballot,
             from: first,
@@ -222,34 +233,40 @@ impl Replica {
             value,
             chosen,
         } = accept;
+
+        // The leader of the higher ballot relies on the votes that this acceptor has reported. A later vote in a lower
+        // ballot could choose a value that it does not know of.
         if self.acceptor.rejects(&self.cx, ballot, slot) {
             return self.reject(from, ballot);
         }
+
         self.follow(from, ballot);
+        // A node that cannot vote still learns from the message which slots are chosen.
         if !self.may_vote() || self.cx.is_backlogged() || self.withholds_vote(ballot) {
             return self.on_commit(from, ballot, chosen);
         }
+
         if !self.cx.has_memory(ballot, slot) {
             // E6: process the message's chosen prefix first. This slot may then directly follow the prefix, and such a
             // slot is exempt from the memory limit.
             self.record_commit(ballot, chosen);
         }
+
         let mut records = Vec::new();
         if ballot > self.acceptor.promised && !mutated(Mutant::VoteUnpromised) && !mutated(Mutant::VoteKept) {
             // A vote implies a promise of its ballot, so that an older leader cannot overwrite the vote.
             records.push(self.acceptor.promise(ballot));
         }
+
         if slot <= self.cx.log.chosen() && !mutated(Mutant::ChosenOverwritten) {
             // L10, A9: the slot is decided, and a chosen value never changes. If the leader proposes another value, the
             // leader has been deposed by a ballot that this node has not seen. The leader finds that out when it
             // fetches the slot.
-            let reply = self.cx.envelope(
-                from,
-                Message::Decided(message::Decided {
-                    ballot,
-                    chosen: self.cx.log.chosen(),
-                }),
-            );
+            let decided = message::Decided {
+                ballot,
+                chosen: self.cx.log.chosen(),
+            };
+            let reply = self.cx.envelope(from, Message::Decided(decided));
             self.write(records, vec![reply]);
         } else if self.may_hold(ballot, slot) && !self.contradicts(slot, &value) {
             if let Value::Reconfigure(change) = &value
@@ -257,18 +274,21 @@ impl Replica {
             {
                 self.on_change_chosen(slot, change);
             }
+
             if self.must_record(slot, ballot, &value) {
                 self.cx
                     .log
                     .put(slot, JournalEntry::Voted(ballot, value.clone()), self.cx.next_write());
                 records.push(Record::Voted { slot, ballot, value });
             }
+
             let replies = self.cx.accepted_messages(from, witnesses, ballot, slot);
             // A3: the vote counts only once it is durable.
             self.write(records, replies);
         } else if !records.is_empty() {
             self.write(records, Vec::new());
         }
+
         self.on_commit(from, ballot, chosen);
     }
 
@@ -301,11 +321,7 @@ impl Replica {
     /// Returns whether a vote for this slot may be kept. A node that is far behind stops voting, because the votes
     /// would pile up in memory.
     fn may_hold(&self, ballot: Ballot, slot: Slot) -> bool {
-        slot <= self
-            .cx
-            .log
-            .chosen()
-            .plus(MAX_WINDOWS_AHEAD * self.cx.configurations.alpha())
-            && self.cx.has_memory(ballot, slot)
+        let max_distance = MAX_WINDOWS_AHEAD * self.cx.configurations.alpha();
+        slot <= self.cx.log.chosen().plus(max_distance) && self.cx.has_memory(ballot, slot)
     }
 }

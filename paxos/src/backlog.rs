@@ -36,6 +36,13 @@ impl Backlog {
         while let Some((_, bytes)) = self.writes.pop_front_if(|(write, _)| *write <= id) {
             self.bytes -= bytes;
         }
+
+        assert!(
+            !self.writes.is_empty() || self.bytes == 0,
+            "{} bytes are counted after the last write, {}, is durable",
+            self.bytes,
+            id.0
+        );
     }
 }
 
@@ -50,7 +57,8 @@ impl Write {
             Record::Heard(heard) => size_of_val(heard.as_slice()),
             Record::Promised(_) | Record::Chosen(_) => 0,
         });
-        let (records, then) = (self.records.as_slice(), self.then.as_slice());
+        let records = self.records.as_slice();
+        let then = self.then.as_slice();
         size_of::<Write>() + size_of_val::<[Record]>(records) + size_of_val::<[Envelope]>(then) + values.sum::<usize>()
     }
 }

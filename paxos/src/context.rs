@@ -88,6 +88,7 @@ impl Context {
         if self.outputs.is_empty() && self.outputs.capacity() > MAX_IDLE_OUTPUT_CAPACITY {
             self.outputs = VecDeque::new();
         }
+
         self.outputs.pop_front()
     }
 
@@ -102,6 +103,7 @@ impl Context {
             Some(configuration) => configuration.members().iter().map(MemberId::of).collect(),
             None => self.configurations.member_ids(),
         };
+
         let me = self.me();
         peers.retain(|member| *member != me);
         peers
@@ -141,6 +143,7 @@ impl Context {
         let id = self.next_write();
         self.last_write = id;
         let write = Write { id, records, then };
+
         self.space.on_write(id, self.now);
         self.backlog.push(id, write.size());
         self.output(Output::Write(write));
@@ -159,6 +162,7 @@ impl Context {
             write.0,
             self.last_write.0
         );
+
         self.persisted = self.persisted.max(write);
         self.backlog.finish(write);
         self.space.on_persisted(write, self.last_write, self.now);
@@ -189,6 +193,7 @@ impl Context {
             outputs.is_empty() && !needs_advance,
             "a replica with pending outputs cannot be fingerprinted"
         );
+
         (options.me, options.boot, configurations, paths, in_maintenance).hash(into);
         log.fingerprint(*persisted, into);
         (last_write.0 - persisted.0).hash(into);

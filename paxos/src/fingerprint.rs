@@ -19,7 +19,7 @@ impl Replica {
             election,
             succession,
             reconfiguration,
-            watermarks: extents,
+            watermarks,
             // Not hashed: without leases no read lease is granted, and ages are zero.
             storage_wait: _,
             leases: _,
@@ -33,13 +33,14 @@ impl Replica {
             trimming,
             proposals,
             reads,
-            queries: questions,
+            queries,
         } = self;
+
         cx.fingerprint(into);
         acceptor.fingerprint(cx.persisted(), into);
-        extents.fingerprint(cx.persisted(), into);
+        watermarks.fingerprint(cx.persisted(), into);
         (role, election, succession, reconfiguration).hash(into);
         (learner, witness, catch_up, snapshots, trimming).hash(into);
-        (proposals, reads, questions).hash(into);
+        (proposals, reads, queries).hash(into);
     }
 }

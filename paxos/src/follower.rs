@@ -142,16 +142,12 @@ impl Followers {
 
     /// Returns the progress of each member for the status report.
     pub(crate) fn progress(&self, replica: &Replica) -> Vec<MemberProgress> {
-        let Replica {
-            cx,
-            watermarks: extents,
-            ..
-        } = replica;
+        let Replica { cx, watermarks, .. } = replica;
         let progress = |(member, follower): (MemberId, &FollowerProgress)| MemberProgress {
             member,
             heard: cx.now.since(follower.heard_at),
             chosen: follower.chosen,
-            kept: extents.remembered(member).chosen,
+            kept: watermarks.remembered(member).chosen,
             flushed: follower.flushed,
             clock: follower.clock_rate.difference(),
             unlent: replica.read_lease_denial(member),

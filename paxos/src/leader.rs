@@ -109,6 +109,7 @@ impl LeaderState {
             endorsements: Endorsements::default(),
             transfer: LeadershipTransfer::default(),
         };
+
         leading.followers.sync_with_peers(cx);
         leading.adopt(cx, chosen);
         wrong!(HolesLeft if leading.horizon > chosen => leading.first = leading.horizon.next());
@@ -169,6 +170,7 @@ impl LeaderState {
             // D2: a value that may have been chosen must be chosen again and applied before any read is served.
             found = found.max(slot);
         }
+
         self.horizon = self.horizon.max(cx.horizon_after(found));
         self.horizon
     }
@@ -181,8 +183,9 @@ impl LeaderState {
         let Some(JournalEntry::Learned(known)) = cx.log.at(slot) else {
             return None;
         };
-        let bound = self.phase_one.bound_to(slot).unwrap_or(&Value::Noop);
-        (slot > self.horizon || bound != known).then_some(slot)
+
+        let recovered = self.phase_one.bound_to(slot).unwrap_or(&Value::Noop);
+        (slot > self.horizon || recovered != known).then_some(slot)
     }
 
     /// D2: returns whether every slot that may have been chosen before this term is at or below the horizon. That is
@@ -195,7 +198,8 @@ impl LeaderState {
     /// phase-1 quorum of it must have promised. The window also limits how much the next leader may have to recover,
     /// and how far the state machine may fall behind. E6: this node's own disk must keep up.
     fn may_open(&self, cx: &Context) -> bool {
-        let (chosen, alpha) = (cx.log.chosen(), cx.configurations.alpha());
+        let chosen = cx.log.chosen();
+        let alpha = cx.configurations.alpha();
         cx.storage_keeps_up()
             && (cx.has_memory(self.ballot, self.next()) || mutated(Mutant::WaitingUnbounded))
             && (self.next() <= chosen.plus(alpha) || mutated(Mutant::WindowIgnored))
@@ -206,9 +210,9 @@ impl LeaderState {
     /// Returns when a partly filled batch or a read round is due.
     fn next_batch_at(&self, cx: &Context, proposals: &ProposalTracker) -> Time {
         let interval = cx.options.batch_interval;
-        let takes = self.is_healthy() && !self.has_drained();
-        let batch = match self.last_opened.filter(|_| takes) {
-            Some(at) if self.may_open(cx) && proposals.queued() > 0 => at + interval,
+        let takes_commands = self.is_healthy() && !self.has_drained();
+        let batch = match self.last_opened {
+            Some(at) if takes_commands && self.may_open(cx) && proposals.queued() > 0 => at + interval,
             _ => Time::NEVER,
         };
         let rounds = if self.knows_horizon() {
@@ -216,37 +220,46 @@ impl LeaderState {
         } else {
             Time::NEVER
         };
+
         batch.min(rounds)
     }
 
     /// L5: counts a member's vote. Returns whether it completes the quorum of its slot.
     fn count_vote(&mut self, cx: &mut Context, from: MemberId, ballot: Ballot, slot: Slot) -> bool {
+        // A vote in another ballot may be for another value, so it must not count towards this proposal's quorum.
         if slot >= self.next() || (self.ballot != ballot && !mutated(Mutant::BallotsSummed)) {
             return false;
         }
+
         if let Some(follower) = self.followers.get_mut(from) {
             follower.record_vote(slot, cx.now);
         }
+
         let configuration = cx.configurations.of(slot);
-        let index = slot
-            .0
-            .checked_sub(self.first.0)
-            .and_then(|distance| usize::try_from(distance).ok());
-        let (Some(index), Some(member)) = (index, index_of(configuration, from)) else {
+        let Some(member) = index_of(configuration, from) else {
             return false;
         };
+        let distance = slot.0.checked_sub(self.first.0);
+        let Some(index) = distance.and_then(|distance| usize::try_from(distance).ok()) else {
+            return false;
+        };
+
+        // The votes are a set of members, so a duplicated `Accepted` cannot complete a quorum.
         let proposal = &mut self.in_flight[index];
         wrong!(DuplicatesCounted if proposal.acks.contains(member) => invent_vote(configuration, &mut proposal.acks));
         proposal.acks.insert(member);
-        let enough = configuration.is_quorum(Phase::Two, proposal.acks) || mutated(Mutant::ChosenByOne);
-        if proposal.chosen || !enough {
+        let has_quorum = configuration.is_quorum(Phase::Two, proposal.acks) || mutated(Mutant::ChosenByOne);
+        if proposal.chosen || !has_quorum {
             return false;
         }
+
         proposal.chosen = true;
-        let (proposed, voters) = (proposal.proposed, proposal.acks);
+        let proposed = proposal.proposed;
+        let voters = proposal.acks;
         self.in_flight_bytes -= proposal.bytes;
         self.unchosen -= 1;
         self.committed = self.committed.max(slot);
+
         cx.event(Event::ChosenAt {
             slot,
             proposed,
@@ -288,7 +301,16 @@ impl LeaderState {
             self.phase_one.take_bound(self.first);
             self.first = self.first.next();
         }
+
         self.changes.retain(|slot| *slot > chosen);
+
+        assert!(
+            self.unchosen <= self.in_flight.len() && (self.unchosen > 0 || self.in_flight_bytes == 0),
+            "{} of {} proposals are counted as unchosen, with {} bytes",
+            self.unchosen,
+            self.in_flight.len(),
+            self.in_flight_bytes
+        );
     }
 
     /// Announces what was chosen since the last announcement.
@@ -304,41 +326,51 @@ impl LeaderContext<'_> {
     fn next_proposal(&mut self) -> Option<(Slot, Value)> {
         let slot = self.leading.next();
         if slot <= self.leading.horizon {
-            // L3 iii: propose the value that phase 1 recovered for the slot, or a no-op if there is none.
+            // L3 iii: the value that phase 1 recovered may already be chosen, so no other may be proposed. A slot
+            // without one gets a no-op, because later slots cannot be applied across a gap.
             let ballot = self.leading.ballot;
-            let bound = self.leading.phase_one.take_bound(slot);
-            let waits = bound.is_none() && self.proposals.queued() > 0;
+            let recovered = self.leading.phase_one.take_bound(slot);
+            let waits = recovered.is_none() && self.proposals.queued() > 0;
             wrong!(HoleFilled if waits => return Some((slot, self.proposals.next_batch(self.cx, ballot))));
-            return Some((slot, bound.unwrap_or(Value::Noop)));
+            return Some((slot, recovered.unwrap_or(Value::Noop)));
         }
+
+        // E3: without a quorum, a new command would only end with an unknown outcome. E4: a transfer could not finish
+        // while new proposals keep coming.
         if !self.leading.is_healthy() || self.leading.has_drained() {
             return None;
         }
+
         let has_requests = self.proposals.queued() > 0 || !self.proposals.changes.is_empty();
         if has_requests && !self.cx.will_be_closed(slot, self.leading.committed) {
             // L13: the last slots were learned from peers, so a no-op must show that this ballot still commits.
             return Some((slot, Value::Noop));
         }
+
         // D13: commands continue while a change waits for the read leases to expire.
-        let lends = self.read_leases.granted_for(self.cx).is_some() && !mutated(Mutant::ChangedLending);
-        if !lends && let Some(change) = self.next_change(slot) {
+        let has_read_leases = self.read_leases.granted_for(self.cx).is_some() && !mutated(Mutant::ChangedLending);
+        if !has_read_leases && let Some(change) = self.next_change(slot) {
             return Some((slot, change));
         }
+
         self.next_commands(slot).or_else(|| self.cx.next_filler(slot))
     }
 
     /// Returns a batch of new commands, if it is full or has waited long enough.
     fn next_commands(&mut self, slot: Slot) -> Option<(Slot, Value)> {
-        let now = self.cx.now;
-        let (eager, interval) = (self.cx.options.eager_slots, self.cx.options.batch_interval);
         if self.proposals.queued() == 0 {
             return None;
         }
-        let full = self.proposals.fills_batch(self.cx);
+
+        let now = self.cx.now;
+        let eager = self.cx.options.eager_slots;
+        let interval = self.cx.options.batch_interval;
+        let is_full = self.proposals.fills_batch(self.cx);
         let is_due = self.leading.last_opened.is_none_or(|at| now.since(at) >= interval);
-        if self.leading.unchosen >= eager && !full && !is_due {
+        if self.leading.unchosen >= eager && !is_full && !is_due {
             return None;
         }
+
         self.leading.last_opened = Some(now);
         let ballot = self.leading.ballot;
         Some((slot, self.proposals.next_batch(self.cx, ballot)))
@@ -348,7 +380,8 @@ impl LeaderContext<'_> {
     /// parallel with this node's own write. Returns the content of that write: the record of the leader's vote, and the
     /// `Accepted` messages that depend on it.
     fn propose(&mut self, slot: Slot, value: Value) -> (Record, Vec<Envelope>) {
-        let (now, chosen) = (self.cx.now, self.cx.log.chosen());
+        let now = self.cx.now;
+        let chosen = self.cx.log.chosen();
         let ballot = self.leading.ballot;
         assert!(
             self.acceptor.promised() == ballot,
@@ -360,6 +393,17 @@ impl LeaderContext<'_> {
             slot >= oldest,
             "R6: {ballot} proposes in slot {slot}, but the configuration of slots before {oldest} is retired"
         );
+        let next = self.leading.next();
+        assert!(
+            slot == next && slot > chosen,
+            "L4: {ballot} proposes in slot {slot}, but its next slot is {next}, and {chosen} are chosen"
+        );
+        let last_open = self.leading.open_slots.last();
+        assert!(
+            slot <= last_open,
+            "R3: {ballot} proposes in slot {slot}, but has promises only up to slot {last_open}"
+        );
+
         if matches!(value, Value::Reconfigure(_)) {
             self.leading.changes.insert(slot);
         }
@@ -373,6 +417,7 @@ impl LeaderContext<'_> {
         self.leading.in_flight_bytes += bytes;
         self.leading.unchosen += 1;
         self.leading.announced = chosen;
+
         let horizon = self.leading.horizon;
         let proposal = (slot, value);
         let mut origins = self.cx.far_origins(&proposal.1);
@@ -384,10 +429,14 @@ impl LeaderContext<'_> {
             origins.clear();
         }
         if !witnesses.is_empty() {
+            // D2: a witness may answer a client before this leader knows that the slot is chosen, so reads must wait
+            // for it.
             self.leading.witnessed = slot;
         }
+
         self.leading.announce(self.cx, Some(&proposal), &witnesses, &origins);
         let (slot, value) = proposal;
+
         // L5: the leader's own vote counts like any other, once it is durable.
         self.cx
             .log
@@ -406,10 +455,12 @@ impl Replica {
             "leads under {ballot} having promised {}",
             self.acceptor.promised()
         );
+
         let leading = LeaderState::new(&self.cx, phase_one);
         self.election.record_win(ballot, leading.horizon);
         self.role = Role::Leader(Box::new(leading));
         self.cx.event(Event::Leading(ballot));
+
         if let Some(mut leader_cx) = self.leader_context() {
             leader_cx.send_heartbeats();
         }
@@ -444,20 +495,24 @@ impl Replica {
     }
 
     pub(crate) fn batch_deadline(&self) -> Time {
-        self.role
-            .leading()
-            .map_or(Time::NEVER, |leading| leading.next_batch_at(&self.cx, &self.proposals))
+        match self.role.leading() {
+            Some(leading) => leading.next_batch_at(&self.cx, &self.proposals),
+            None => Time::NEVER,
+        }
     }
 
     /// L5: a slot is chosen when a phase-2 quorum of its configuration has voted for it in this ballot.
     pub(crate) fn on_accepted(&mut self, from: MemberId, accepted: message::Accepted) {
         let message::Accepted { ballot, slot } = accepted;
+
+        // C5: a vote in another leader's ballot reaches this node as a witness.
         if self.own_ballot() != Some(ballot)
             && self.cx.may_witness(ballot)
             && self.witness.record_vote(&self.cx, from, ballot, slot)
         {
             self.advance_chosen();
         }
+
         if let Some(leading) = self.role.leading_mut()
             && leading.count_vote(&mut self.cx, from, ballot, slot)
         {
@@ -479,7 +534,7 @@ impl Replica {
     }
 
     /// L10: handles an acceptor's report that the slots up to `chosen` are decided. This node fetches them, whichever
-    /// node proposed them.
+    /// node proposed them. The report is not a vote, because the chosen value may differ from this leader's proposal.
     pub(crate) fn on_decided(&mut self, from: MemberId, decided: message::Decided) {
         let message::Decided { ballot, chosen } = decided;
         if let Role::Leader(leading) = &mut self.role
@@ -488,6 +543,7 @@ impl Replica {
         {
             follower.record_chosen(chosen, self.cx.now);
         }
+
         self.cx.log.raise_known(chosen);
     }
 
@@ -495,16 +551,20 @@ impl Replica {
     pub(crate) fn advance_leader(&mut self) {
         self.advance_succession();
         self.advance_candidacy();
+
         let Some(leading) = self.role.leading_mut() else { return };
         leading.drop_chosen(&self.cx);
         leading.open_configurations(&mut self.cx, &mut self.election);
+
         // A value learned from a peer may have closed a gap in front of chosen slots.
         self.extend_chosen();
         self.propose_all();
+
         if let Some(mut leader_cx) = self.leader_context() {
             leader_cx.advance_transfer();
             leader_cx.leading.announce_chosen(leader_cx.cx);
         }
+
         self.check_stall();
         self.request_successor_votes();
     }
@@ -513,6 +573,7 @@ impl Replica {
         if self.cx.now < self.leader_deadline() {
             return;
         }
+
         if let Some(mut leader_cx) = self.leader_context() {
             leader_cx.leading.schedule_heartbeat(leader_cx.cx);
             leader_cx.check_health();

@@ -29,10 +29,12 @@ impl Learner {
 
     /// Returns a record that persists `chosen`, unless the journal already has it.
     pub(crate) fn chosen_record(&mut self, chosen: Slot) -> Option<Record> {
-        (chosen > self.recorded).then(|| {
-            self.recorded = chosen;
-            Record::Chosen(chosen)
-        })
+        if chosen <= self.recorded {
+            return None;
+        }
+
+        self.recorded = chosen;
+        Some(Record::Chosen(chosen))
     }
 
     /// N5: returns whether `Accept`s arrived recently, and this node has learned every slot announced on their stream.
@@ -55,6 +57,7 @@ impl Replica {
             self.cx.log.raise_chosen(slot);
             self.apply_chosen_change(slot);
         }
+
         self.advance_chosen();
     }
 
@@ -63,6 +66,7 @@ impl Replica {
         if ballot >= self.acceptor.promised() {
             self.follow(from, ballot);
         }
+
         self.learner.announced = (self.learner.announced.0.max(chosen), self.cx.now);
         self.record_commit(ballot, chosen);
     }
@@ -73,6 +77,7 @@ impl Replica {
         if ballot > highest || (ballot == highest && chosen > prefix) {
             self.learner.commit = (ballot, chosen);
         }
+
         self.cx.log.raise_known(chosen);
         self.advance_chosen();
     }
@@ -82,8 +87,9 @@ impl Replica {
         let (ballot, prefix) = self.learner.commit;
         loop {
             let slot = self.cx.log.chosen().next();
-            let chosen = match self.cx.log.at(slot) {
-                // C1: only a vote of exactly the announcing ballot is known to be the chosen value.
+            let is_chosen = match self.cx.log.at(slot) {
+                // C1: only a vote of exactly the announcing ballot is known to be the chosen value. A vote of another
+                // ballot may be for a value that lost.
                 Some(JournalEntry::Voted(voted, _)) => {
                     let announced = slot <= prefix && (*voted == ballot || mutated(Mutant::AnyVoteBlessed));
                     announced || self.witness.is_witnessed(&self.cx, slot, *voted)
@@ -91,12 +97,14 @@ impl Replica {
                 Some(JournalEntry::Learned(_)) => true,
                 None => slot <= prefix && mutated(Mutant::HoleSkipped),
             };
-            if !chosen {
+            if !is_chosen {
                 break;
             }
+
             self.cx.log.raise_chosen(slot);
             self.apply_chosen_change(slot);
         }
+
         self.witness.forget_witnessed(&self.cx);
         self.feed_applier();
     }
@@ -124,6 +132,7 @@ impl Replica {
             if write > self.cx.persisted() && !mutated(Mutant::AppliedBeforeDurable) {
                 return;
             }
+
             let value = self.cx.log.value(slot).expect("the cell was just read").clone();
             self.proposals.on_dispatched(&self.cx, &value);
             self.trimming.record_entry(&self.cx, slot, value.size());
@@ -146,6 +155,7 @@ impl Replica {
         if slot > self.cx.log.applied() {
             self.on_applied(slot);
         }
+
         self.cx.log.raise_flushed(slot);
         self.trimming.trim(&mut self.cx, &self.reconfiguration);
     }

@@ -172,6 +172,7 @@ impl Log {
         if index >= self.cells.len() {
             self.cells.resize(index + 1, None);
         }
+
         self.bytes += logged.value().size();
         if let Some(old) = self.cells[index].replace(LogCell { logged, write }) {
             self.bytes -= old.logged.value().size();
@@ -180,11 +181,10 @@ impl Log {
 
     /// Returns the highest slot that holds anything, or the chosen prefix if that is higher.
     pub(crate) fn last(&self) -> Slot {
-        let held = self
-            .cells
-            .iter()
-            .rposition(Option::is_some)
-            .map_or(self.base, |at| self.base.plus(at as u64 + 1));
+        let held = match self.cells.iter().rposition(Option::is_some) {
+            Some(index) => self.base.plus(index as u64 + 1),
+            None => self.base,
+        };
         held.max(self.chosen)
     }
 
@@ -221,6 +221,13 @@ impl Log {
             self.cells.pop_front();
             self.base = self.base.next();
         }
+
+        assert!(
+            !self.cells.is_empty() || self.bytes == 0,
+            "{} bytes are counted, but no slot above {} is in memory",
+            self.bytes,
+            self.base
+        );
     }
 
     /// Hashes the state for [`Replica::fingerprint`](crate::Replica::fingerprint). Write IDs are hashed relative to
@@ -237,6 +244,7 @@ impl Log {
             chosen,
             known,
         } = self;
+
         (base, trimmed, flushed, applied, dispatched, chosen, known).hash(into);
         for cell in cells {
             let cell = cell.as_ref();

@@ -18,6 +18,7 @@ impl Context {
         if !self.closes_old_window || mutated(Mutant::OldWindowOpen) {
             return found;
         }
+
         let mut width = self.configurations.alpha();
         wrong!(OldWindowShort => width -= 1);
         found.plus(width)

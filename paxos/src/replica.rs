@@ -94,6 +94,7 @@ impl Replica {
         let mut log = Log::new(recovered.trimmed, recovered.applied);
         let applied_slots = recovered.applied.0.saturating_sub(recovered.trimmed.0);
         let trimming = LogTrimmer::new(recovered.applied, applied_slots, recovered.log_bytes);
+
         // A vote implies a promise, whose own record may not have been recovered.
         let mut promised = recovered.promised;
         for (slot, logged) in recovered.log {
@@ -104,6 +105,7 @@ impl Replica {
                 log.put(slot, logged, WriteId(0));
             }
         }
+
         let configurations = recovered.configurations;
         let configurations = configurations.unwrap_or_else(|| Configurations::new(options.genesis.clone()));
         let watermark = DiskWatermark {
@@ -132,6 +134,7 @@ impl Replica {
             queries: QueryTracker::default(),
             cx: Context::new(options, log, configurations, seed, now),
         };
+
         replica.restore_chosen(recovered.chosen, recovered.recorded);
         replica.record_configurations();
         replica.election.reset_timeout(&mut replica.cx);
@@ -146,6 +149,7 @@ impl Replica {
         if !input.is_passive() {
             self.cx.begin_step(now);
         }
+
         match input {
             Input::Receive(envelope) => self.on_envelope(envelope),
             Input::Propose { id, payload, deadline } => self.on_propose(id, payload, deadline),
@@ -231,14 +235,11 @@ impl Replica {
             ),
             (self.proposals.expiry_deadline(), WakeReason::Expiry),
         ];
-        let earliest = candidates
-            .into_iter()
-            .min_by_key(|(at, _)| *at)
-            .unwrap_or((Time::NEVER, WakeReason::Never));
-        if earliest.0 == Time::NEVER {
-            (Time::NEVER, WakeReason::Never)
-        } else {
-            earliest
+
+        let earliest = candidates.into_iter().min_by_key(|(at, _)| *at);
+        match earliest {
+            Some((at, reason)) if at != Time::NEVER => (at, reason),
+            _ => (Time::NEVER, WakeReason::Never),
         }
     }
 
@@ -271,28 +272,36 @@ impl Replica {
             epoch,
             message,
         } = envelope;
-        let votes = matches!(message, Message::Prepare(_) | Message::Accept(_));
-        let stale = votes && epoch < self.cx.configurations.oldest().epoch();
+
+        // A8, R6: a sender that knows only retired configurations cannot know which members govern the open slots.
+        let asks_for_vote = matches!(message, Message::Prepare(_) | Message::Accept(_));
+        let is_stale = asks_for_vote && epoch < self.cx.configurations.oldest().epoch();
         // If the sender's epoch is newer than any that this node knows, the sender may be a member of that newer
         // configuration.
-        let newer = epoch > self.cx.configurations.newest().epoch();
+        let is_newer = epoch > self.cx.configurations.newest().epoch();
+        // L4: if two nodes could use one ballot, it could have two values in a slot.
         let is_foreign_ballot = message.leader_ballot().is_some_and(|ballot| ballot.leader != from.node);
+        // A new disk has forgotten the promises and votes of the old one, so it must not answer in its place.
         let me = self.cx.options.me;
         let is_for_me = to == me || (to.node == me.node && mutated(Mutant::EarlierLivesCounted));
         let is_for_me = cluster == self.cx.options.cluster && is_for_me;
-        let known = self.cx.configurations.knows(from) || newer;
+        let is_known = self.cx.configurations.knows(from) || is_newer;
+
+        // R6: a removed node may not know any of the remaining members, so this message needs no known sender.
         if let Message::Retired(message::Retired { epoch }) = message
             && is_for_me
         {
             return self.on_retired(epoch);
         }
-        if !known || !is_for_me || stale || is_foreign_ballot {
+
+        if !is_known || !is_for_me || is_stale || is_foreign_ballot {
             self.cx.event(Event::Misaddressed(from));
-            if is_for_me && !known {
+            if is_for_me && !is_known {
                 self.respond_to_non_member(from, epoch);
             }
             return;
         }
+
         self.on_message(from, message);
     }
 
@@ -344,7 +353,8 @@ impl Replica {
         self.feed_applier();
     }
 
-    /// A3: makes `records` durable, and only afterwards sends the messages in `then`.
+    /// A3: makes `records` durable, and only afterwards sends the messages in `then`. Otherwise a crash could erase a
+    /// promise or a vote that another node has already counted towards a quorum.
     pub(crate) fn write(&mut self, mut records: Vec<Record>, mut then: Vec<Envelope>) {
         if crate::MUTANTS_ENABLED {
             let early = then.extract_if(.., |envelope| self.is_sent_early(&records, envelope));
@@ -352,6 +362,7 @@ impl Replica {
                 self.cx.output(Output::Send(envelope));
             }
         }
+
         if !records.is_empty() {
             if self.watermarks.is_trusted(&self.cx) || mutated(Mutant::JudgedLate) {
                 // A10: the watermark must not advance before a peer has confirmed the disk. Otherwise a stale disk
@@ -361,6 +372,7 @@ impl Replica {
             records.extend(self.watermarks.take_record(&self.cx));
             self.watermarks.on_write(self.cx.next_write(), &records);
         }
+
         self.cx.push_write(records, then);
     }
 
@@ -390,6 +402,7 @@ pub(crate) fn members(configuration: &Configuration, ids: impl IntoIterator<Item
     let counted: NodeSet = known.filter_map(|member| index_of(configuration, member)).collect();
     let absent = configuration.universe().minus(counted);
     let learners = counted.minus(configuration.universe());
+
     wrong!(LearnerCounted if !learners.is_empty() && !absent.is_empty() => return and_one_of(counted, absent));
     counted
 }

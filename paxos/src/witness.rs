@@ -49,6 +49,7 @@ impl LeaderState {
         if cx.lease().is_some() || (leases.granted_for(cx).is_some() && !mutated(Mutant::WitnessWhileLending)) {
             return Vec::new();
         }
+
         let mut witnesses = far_origins.to_vec();
         let add = |witnesses: &mut Vec<MemberId>, member| {
             if !witnesses.contains(&member) && self.commits_across_regions(cx) {
@@ -58,6 +59,7 @@ impl LeaderState {
         for writer in self.far_clients.frequent_writers() {
             add(&mut witnesses, writer);
         }
+
         // D2: reads wait for an unchosen slot only if it has witnesses.
         if !witnesses.is_empty() {
             for reader in self.far_clients.frequent_readers() {
@@ -74,11 +76,13 @@ impl Context {
         let Value::Commands(batch) = value else {
             return Vec::new();
         };
+
         let mut members = self.peers();
         members.retain(|peer| self.is_distant(*peer));
         if members.is_empty() {
             return Vec::new();
         }
+
         let mut origins: Vec<_> = batch.iter().map(|command| command.id.origin).collect();
         origins.sort_unstable();
         origins.dedup();
@@ -91,29 +95,39 @@ impl Witness {
     /// C5: records a member's vote in another leader's ballot. Returns whether the vote counts.
     pub(crate) fn record_vote(&mut self, cx: &Context, from: MemberId, ballot: Ballot, slot: Slot) -> bool {
         // R1: the configuration is known only for the slots within the window.
-        let known = cx.log.chosen() < slot && slot <= cx.log.chosen().plus(cx.configurations.alpha());
-        let Some(index) = index_of(cx.configurations.of(slot), from).filter(|_| known) else {
+        let is_in_window = cx.log.chosen() < slot && slot <= cx.log.chosen().plus(cx.configurations.alpha());
+        let Some(index) = index_of(cx.configurations.of(slot), from) else {
             return false;
         };
-        let heard = self.votes.entry(slot).or_default();
-        if ballot > heard.0 && !mutated(Mutant::VotesMixed) {
-            *heard = (ballot, NodeSet::EMPTY);
+        if !is_in_window {
+            return false;
         }
-        let counts = ballot == heard.0 || mutated(Mutant::VotesMixed);
-        if counts {
-            heard.0 = ballot;
-            heard.1.insert(index);
+
+        // Votes of different ballots may be for different values, so they never add up to a quorum.
+        let (highest, voters) = self.votes.entry(slot).or_default();
+        if ballot > *highest && !mutated(Mutant::VotesMixed) {
+            *highest = ballot;
+            *voters = NodeSet::EMPTY;
         }
-        counts
+        if ballot != *highest && !mutated(Mutant::VotesMixed) {
+            return false;
+        }
+
+        *highest = ballot;
+        voters.insert(index);
+        true
     }
 
     /// C5: returns whether a phase-2 quorum's votes for this slot and ballot were received. R6: the result is false if
     /// the slot's configuration is retired, because its voters are then unknown. This node may learn of the retirement
     /// before it has learned the slot.
     pub(crate) fn is_witnessed(&self, cx: &Context, slot: Slot, ballot: Ballot) -> bool {
-        let heard = self.votes.get(&slot).filter(|(of, _)| *of == ballot);
-        let heard = heard.filter(|_| cx.configurations.covers(slot) || mutated(Mutant::RetiredCounted));
-        heard.is_some_and(|(_, voters)| cx.configurations.of(slot).is_quorum(Phase::Two, *voters))
+        let Some((voted, voters)) = self.votes.get(&slot) else {
+            return false;
+        };
+        *voted == ballot
+            && (cx.configurations.covers(slot) || mutated(Mutant::RetiredCounted))
+            && cx.configurations.of(slot).is_quorum(Phase::Two, *voters)
     }
 
     /// Drops the votes for slots that are now in the chosen prefix.
