@@ -52,6 +52,7 @@ impl Replica {
         if own > Ballot::ZERO || self.cx.options.introduced.is_none() {
             return own;
         }
+
         let remembered = self.watermarks.all_remembered(&self.cx).into_iter();
         remembered
             .map(|(_, watermark)| watermark.promised)
@@ -62,10 +63,23 @@ impl Replica {
     /// node's own promise is durable. `release` is set if the previous leader released its leases to transfer
     /// leadership to this node (E4).
     pub(crate) fn campaign(&mut self, release: Option<LeaseRelease>) {
+        assert!(
+            self.own_ballot().is_none(),
+            "a campaign starts while this node still uses ballot {:?}",
+            self.own_ballot()
+        );
+
+        // An earlier process may have proposed under the promised ballot. Reusing it could give a slot two values in
+        // one ballot (L4).
+        let promised = self.acceptor.promised();
         let mut ballot = self.election.next_ballot(&self.cx, self.highest_known_promise());
-        let inherited = self.acceptor.promised().leader == self.cx.me().node
-            && !self.election.is_from_this_process(self.acceptor.promised());
-        wrong!(BallotReused if inherited => ballot = self.acceptor.promised());
+        assert!(
+            ballot > promised,
+            "L1: the next ballot {ballot} is not above the promise {promised}"
+        );
+        let inherited = promised.leader == self.cx.me().node && !self.election.is_from_this_process(promised);
+        wrong!(BallotReused if inherited => ballot = promised);
+
         let wait = self.leases.promise_delay(&self.cx, ballot, release);
         if !wait.is_zero() {
             // D3, D4: a candidate must promise its own ballot, which a granted lease forbids for now.
@@ -73,10 +87,12 @@ impl Replica {
             self.election.reset_timeout(&mut self.cx);
             return self.report_withheld(ballot, wait);
         }
+
         self.leases.forget_grant(ballot);
         self.watermarks.confirm_self();
         self.election.record_campaign(&self.cx, ballot);
         let promise = self.acceptor.promise(ballot);
+
         let mut from = self.cx.log.chosen().next();
         wrong!(PreparedFromLast => from = self.cx.log.last().next());
         let phase_one = PhaseOne::new(ballot, from, release);
@@ -87,11 +103,13 @@ impl Replica {
             resend_at: self.cx.now + self.cx.effective_timeout(),
             backoff: self.cx.effective_timeout(),
         });
+
         self.election.reset_campaign_timeout(&self.cx);
         self.cx.event(Event::Preparing(ballot));
         if release.is_some() {
             self.cx.event(Event::Called(ballot));
         }
+
         // L2: one Prepare covers every slot above the chosen prefix. It goes to this node's own acceptor as well.
         let mut all_members = self.cx.peers();
         all_members.push(self.cx.me());
@@ -99,6 +117,7 @@ impl Replica {
             .into_iter()
             .filter_map(|to| Some(self.cx.envelope(to, self.prepare(to, ballot, from, release)?)))
             .collect::<Vec<_>>();
+        // L1: if a `Prepare` left before the promise is durable, this node could crash and use the ballot again.
         self.write(alloc::vec![promise], prepares);
     }
 
@@ -130,21 +149,22 @@ impl Replica {
     /// L9: requests the missing page from each peer whose promise is incomplete. The backoff doubles each time, because
     /// every response waits for the peer's disk, which may be slow (A3).
     pub(crate) fn resend_prepares(&mut self) {
-        let (now, peers, longest) = (
-            self.cx.now,
-            self.cx.peers(),
-            self.cx.effective_timeout() * MAX_BACKOFF_FACTOR,
-        );
+        let now = self.cx.now;
+        let peers = self.cx.peers();
+        let max_backoff = self.cx.effective_timeout() * MAX_BACKOFF_FACTOR;
         let Role::Candidate(candidacy) = &mut self.role else {
             return;
         };
-        candidacy.backoff = (candidacy.backoff * 2).min(longest);
+
+        candidacy.backoff = (candidacy.backoff * 2).min(max_backoff);
         candidacy.resend_at = now + candidacy.backoff;
         if !candidacy.prepares_sent {
             // L1: the first `Prepare`s still wait for this node's disk.
             return;
         }
-        let (ballot, release) = (candidacy.ballot(), candidacy.phase_one.release());
+
+        let ballot = candidacy.ballot();
+        let release = candidacy.phase_one.release();
         for (to, from) in candidacy.phase_one.missing(peers) {
             self.send_prepare(to, ballot, from, release);
         }
@@ -160,6 +180,7 @@ impl Replica {
             chosen,
             trimmed,
         } = promise;
+
         let members = self.cx.configurations.newest().members();
         let phase_one = match &mut self.role {
             Role::Candidate(candidacy) => &mut candidacy.phase_one,
@@ -167,11 +188,13 @@ impl Replica {
             Role::Leader(leading) if !leading.open_slots.are_all_open() => &mut leading.phase_one,
             _ => return,
         };
+
         wrong!(PromiseCountedTwice if phase_one.promised().contains(&from) => phase_one.invent_promise(members));
         let decided = chosen.max(trimmed);
         let Some(missing) = phase_one.add_page(from, ballot, (first, to), votes, decided) else {
             return;
         };
+
         let release = phase_one.release();
         if let Some(next) = missing {
             // L1: a `Prepare` for this ballot was already sent, so this node's own promise is durable.
@@ -181,6 +204,8 @@ impl Replica {
                 self.send_prepare(from, ballot, next, release);
             }
         }
+
+        // L7: the promise has no votes for the decided slots, so this node must fetch their values.
         self.cx.log.raise_known(decided);
         if matches!(self.role, Role::Candidate(_)) {
             self.election.reset_campaign_timeout(&self.cx);
@@ -197,14 +222,19 @@ impl Replica {
     /// configuration governs later slots of the window, its members can promise after this node has become leader. The
     /// leader proposes in those slots only once they have.
     pub(crate) fn advance_candidacy(&mut self) {
-        let (now, chosen) = (self.cx.now, self.cx.log.chosen());
+        let now = self.cx.now;
+        let chosen = self.cx.log.chosen();
         let Role::Candidate(candidacy) = &mut self.role else {
             return;
         };
+
+        // Every phase-1 quorum intersects every phase-2 quorum, so only a whole one is certain to report each value
+        // that may have been chosen.
         let first = chosen.next();
         if !candidacy.phase_one.has_quorum(self.cx.configurations.of(first), first) {
             return;
         }
+
         let took = now.since(candidacy.started);
         self.cx.event(Event::PhaseOne { took });
         let phase_one = core::mem::replace(&mut candidacy.phase_one, PhaseOne::new(Ballot::ZERO, chosen, None));
@@ -228,7 +258,9 @@ impl Replica {
         else {
             return;
         };
-        let (ballot, release) = (phase_one.ballot(), phase_one.release());
+
+        let ballot = phase_one.ballot();
+        let release = phase_one.release();
         for (to, from) in phase_one.missing([peer]) {
             self.send_prepare(to, ballot, from, release);
         }

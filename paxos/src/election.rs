@@ -141,11 +141,11 @@ impl Election {
     /// D2: records the horizon in a heartbeat. Later heartbeats may carry a higher one (C5), but the lowest is kept,
     /// because it bounds the slots that phase 1 recovered.
     pub(crate) fn record_horizon(&mut self, ballot: Ballot, horizon: Slot) {
-        let first_own_ballot = self.horizon.filter(|(of, _)| *of == ballot);
-        self.horizon = Some((
-            ballot,
-            first_own_ballot.map_or(horizon, |(_, first_own_ballot)| first_own_ballot.min(horizon)),
-        ));
+        let lowest = match self.horizon {
+            Some((of, known)) if of == ballot => known.min(horizon),
+            _ => horizon,
+        };
+        self.horizon = Some((ballot, lowest));
     }
 
     /// Returns whether a ballot of this node belongs to the current process. By L1, later ballots are higher.
@@ -163,6 +163,8 @@ impl Election {
     /// reluctance.
     pub(crate) fn reset_timeout(&mut self, cx: &mut Context) {
         self.failover.end_first_attempt();
+
+        // Without the random part, two candidates could keep preempting each other's phase 1.
         let effective_timeout = cx.effective_timeout();
         let mut jitter = cx.rng.up_to(effective_timeout * (1 << self.failures.min(4)));
         wrong!(NoBackOff => jitter = Duration::ZERO);
@@ -189,7 +191,8 @@ impl Election {
         // Nothing is forwarded under that ballot again, even if this node follows its late heartbeats for a while.
         self.deposed = self.deposed.max(ballot);
         if self.leader == Some(ballot) {
-            (self.leader, self.deposed) = (None, ballot);
+            self.leader = None;
+            self.deposed = ballot;
         }
     }
 
@@ -289,6 +292,7 @@ impl Replica {
         if self.cx.now < self.election_deadline() {
             return;
         }
+
         match &self.role {
             Role::Leader(_) => {}
             _ if self.is_passive() => {
@@ -329,10 +333,10 @@ impl Replica {
     /// Returns whether this node only probes its peers when it loses the leader, because as far as it knows it may not
     /// campaign.
     fn only_probes(&self) -> bool {
-        let told = self.reconfiguration.is_removed();
+        let is_removed = self.reconfiguration.is_removed();
         self.reconfiguration.is_leaving(&self.cx)
             || !self.reconfiguration.may_campaign(&self.cx)
-                && !told
+                && !is_removed
                 && self.cx.configurations.knows_newest(self.cx.me())
     }
 
@@ -360,6 +364,7 @@ impl Replica {
         if !self.cx.paths.mark_down(node) || self.cx.effective_timeout() >= timeout {
             return;
         }
+
         self.cx.begin_step(now);
         if matches!(self.role, Role::Follower)
             && let Some(deadline) = self.election.failover.current_deadline(&self.cx)
@@ -368,7 +373,8 @@ impl Replica {
         }
     }
 
-    /// K6: steps down if the ballot of this node is below the lease term in the applied log.
+    /// K6: steps down if the ballot of this node is below the lease term in the applied log. Its lease expiries would
+    /// have no effect (K4).
     pub(crate) fn on_lease_term(&mut self, now: Time, term: Ballot) {
         wrong!(LoggedTermIgnored => return);
         self.election.highest = self.election.highest.max(term);
@@ -378,7 +384,8 @@ impl Replica {
         }
     }
 
-    /// Records a ballot seen in any message, and steps down if it is above this node's own (L6).
+    /// Records a ballot seen in any message, and steps down if it is above this node's own (L6). Acceptors that have
+    /// promised the higher ballot reject this node's proposals, so continuing would only delay its clients.
     pub(crate) fn observe(&mut self, ballot: Ballot) {
         self.election.highest = self.election.highest.max(ballot);
         if self.own_ballot().is_some_and(|own| own < ballot) && !mutated(Mutant::HigherBallotIgnored) {
@@ -422,6 +429,7 @@ impl Replica {
         } else {
             self.election.failures += 1;
         }
+
         self.election.leader = None;
         self.election.reset_timeout(&mut self.cx);
     }
@@ -431,25 +439,27 @@ impl Replica {
         if from == self.cx.me() {
             return;
         }
+
         self.observe(ballot);
         self.succession.finish_transfer(&mut self.cx, Some(ballot));
         self.election.last_leader = Some(from);
+
         if self.election.leader != Some(ballot) {
             self.election.leader = Some(ballot);
             self.cx.event(Event::Following(ballot));
-            if self
-                .election
-                .leader_heard_at
-                .is_some_and(|heard| self.cx.paths.has_loss_after(heard))
+            if let Some(heard) = self.election.leader_heard_at
+                && self.cx.paths.has_loss_after(heard)
             {
                 // N1: a connection closed while no leader was known, so forwarded requests may have been lost.
                 self.resend_forwards();
             }
         }
+
         if self.election.unhealthy == Some(ballot) && !mutated(Mutant::AilingFollowed) {
             // E3: a leader without a quorum cannot serve its followers, so they do not reset their election timers.
             return;
         }
+
         self.role = Role::Follower;
         self.election.failures = 0;
         self.election.leader_heard_at = Some(self.cx.now);
@@ -462,8 +472,9 @@ impl Replica {
         if self.own_ballot() == Some(ballot) {
             self.cx.event(Event::Rejected { ballot, promised });
         }
-        let stood = matches!(self.role, Role::Candidate(_));
+
+        let was_candidate = matches!(self.role, Role::Candidate(_));
         self.observe(promised);
-        wrong!(NoBackOff if stood && matches!(self.role, Role::Follower) => self.campaign(None));
+        wrong!(NoBackOff if was_candidate && matches!(self.role, Role::Follower) => self.campaign(None));
     }
 }

@@ -23,7 +23,11 @@ pub(crate) struct StorageWait {
 impl StorageWait {
     /// Must be called before the leader proposes, because a busy leader proposes until it has to wait again.
     pub(crate) fn update(&mut self, cx: &Context) {
-        self.since = (!cx.storage_keeps_up()).then(|| self.since.unwrap_or(cx.now));
+        if cx.storage_keeps_up() {
+            self.since = None;
+        } else if self.since.is_none() {
+            self.since = Some(cx.now);
+        }
     }
 
     fn duration(&self, cx: &Context) -> Duration {

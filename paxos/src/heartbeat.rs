@@ -94,6 +94,7 @@ impl LeaderContext<'_> {
         if healthy == self.leading.heartbeat.healthy {
             return;
         }
+
         self.leading.heartbeat.healthy = healthy;
         let ballot = self.leading.ballot();
         self.election.record_health(ballot, healthy);
@@ -107,60 +108,60 @@ impl LeaderContext<'_> {
 
     /// Opens a round of heartbeats, which also confirms reads (D1).
     pub(crate) fn send_heartbeats(&mut self) {
-        let (now, chosen) = (self.cx.now, self.cx.log.chosen());
+        let now = self.cx.now;
+        let chosen = self.cx.log.chosen();
         let lease = self.leading.wanted_lease(self.cx);
+
         // D2: until the horizon is known, more slots may be chosen than this heartbeat reports.
-        let confirmed = self
-            .leading
-            .confirmed(self.cx)
-            .filter(|_| self.leading.knows_horizon() || mutated(Mutant::HorizonClaimed));
+        let mut confirmed = self.leading.confirmed(self.cx);
+        if confirmed.is_some() && !self.leading.knows_horizon() && !mutated(Mutant::HorizonClaimed) {
+            confirmed = None;
+        }
+
         self.leading.heartbeat.round += 1;
-        let everywhere = self.leading.followers.flushed_by_all(self.cx);
-        let (ballot, round, horizon, healthy) = (
-            self.leading.ballot(),
-            self.leading.heartbeat.round,
-            self.leading.max_visible(),
-            self.leading.heartbeat.healthy,
-        );
+        let flushed_by_all = self.leading.followers.flushed_by_all(self.cx);
+        let ballot = self.leading.ballot();
+        let round = self.leading.heartbeat.round;
+        let horizon = self.leading.max_visible();
+        let healthy = self.leading.heartbeat.healthy;
         let oldest = self.cx.configurations.oldest().epoch();
         let others = if round % WATERMARK_GOSSIP_ROUNDS == 1 {
             self.watermarks.all_remembered(self.cx)
         } else {
             Vec::new()
         };
+
         for peer in self.cx.peers() {
             let Some(remembered) = self.watermarks.report_for(self.cx, peer) else {
                 continue;
             };
-            let pulse = HeartbeatTiming {
+            let follower = self.leading.followers.get(peer);
+            let timing = HeartbeatTiming {
                 sent: now,
                 lease,
                 confirmed,
-                heard: self
-                    .leading
-                    .followers
-                    .get(peer)
-                    .and_then(|follower| follower.contact.heard()),
+                heard: follower.and_then(|follower| follower.contact.heard()),
             };
             let heartbeat = Message::Heartbeat(message::Heartbeat {
                 ballot,
                 round,
                 chosen,
                 horizon,
-                everywhere,
+                everywhere: flushed_by_all,
                 healthy,
                 oldest,
-                pulse,
+                pulse: timing,
                 remembered,
                 others: others.clone(),
             });
             self.cx.send(peer, heartbeat);
         }
+
         if let Some(confirmed) = confirmed {
             self.freshness.record(self.cx, chosen.max(horizon), now, confirmed);
         }
         self.trimming
-            .record_flushed_by_all(self.cx, self.reconfiguration, everywhere);
+            .record_flushed_by_all(self.cx, self.reconfiguration, flushed_by_all);
         self.renew_read_leases();
     }
 
@@ -177,9 +178,10 @@ impl LeaderContext<'_> {
 
 impl Replica {
     pub(crate) fn leader_deadline(&self) -> Time {
-        self.role
-            .leading()
-            .map_or(Time::NEVER, |leading| leading.heartbeat.next_at)
+        match self.role.leading() {
+            Some(leading) => leading.heartbeat.next_at,
+            None => Time::NEVER,
+        }
     }
 
     pub(crate) fn on_heartbeat(&mut self, from: MemberId, heartbeat: message::Heartbeat) {
@@ -188,56 +190,62 @@ impl Replica {
             round,
             chosen,
             horizon,
-            everywhere,
+            everywhere: flushed_by_all,
             healthy,
             oldest,
-            pulse,
+            pulse: timing,
             remembered,
             others,
         } = heartbeat;
+
         self.watermarks.on_remembered(&mut self.cx, from, remembered);
         self.on_watermarks(others);
+
         if ballot < self.acceptor.promised() && !mutated(Mutant::HeartbeatAlwaysAnswered) {
             // D1: an acceptor that has promised a higher ballot must not confirm the round. L6: the rejection deposes
             // the old leader.
             return self.reject(from, ballot);
         }
+
         self.election.record_health(ballot, healthy);
         self.follow(from, ballot);
         self.election.record_horizon(ballot, horizon);
         self.record_commit(ballot, chosen);
+
         self.trimming
-            .record_flushed_by_all(&mut self.cx, &self.reconfiguration, everywhere);
+            .record_flushed_by_all(&mut self.cx, &self.reconfiguration, flushed_by_all);
         self.retire_before(oldest);
-        self.freshness.record_heartbeat(&self.cx, &pulse, chosen.max(horizon));
-        self.leader_clock.record_heartbeat(&mut self.cx, ballot, &pulse);
+        self.freshness.record_heartbeat(&self.cx, &timing, chosen.max(horizon));
+        self.leader_clock.record_heartbeat(&mut self.cx, ballot, &timing);
+
         // E3: a leader without a quorum gets no lease, so that it cannot delay the election of another.
         let granted = (healthy || mutated(Mutant::AilingFollowed))
             && self.leader_clock.is_within_tolerance(&self.cx)
-            && self.leases.grant(&self.cx, ballot, round, pulse.lease);
-        let echo = self.ack_timing(pulse.sent, granted);
-        let (chosen, flushed, extent) = (self.reported_chosen(), self.cx.trimmable(), self.watermarks.own());
-        self.cx.send(
-            from,
-            Message::HeartbeatAck(message::HeartbeatAck {
-                ballot,
-                round,
-                chosen,
-                flushed,
-                extent,
-                echo,
-            }),
-        );
+            && self.leases.grant(&self.cx, ballot, round, timing.lease);
+        let echo = self.ack_timing(timing.sent, granted);
+
+        let ack = message::HeartbeatAck {
+            ballot,
+            round,
+            chosen: self.reported_chosen(),
+            flushed: self.cx.trimmable(),
+            extent: self.watermarks.own(),
+            echo,
+        };
+        self.cx.send(from, Message::HeartbeatAck(ack));
     }
 
     pub(crate) fn on_heartbeat_ack(&mut self, from: MemberId, ack: message::HeartbeatAck) {
         self.watermarks.merge(&self.cx, from, ack.extent);
-        let Some(mut leader_cx) = self
-            .leader_context()
-            .filter(|leader_cx| leader_cx.leading.ballot() == ack.ballot)
-        else {
+
+        let Some(mut leader_cx) = self.leader_context() else {
             return;
         };
+        // D1: rounds are numbered within a ballot, so a response to another ballot confirms none of this leader's.
+        if leader_cx.leading.ballot() != ack.ballot {
+            return;
+        }
+
         let cx = &mut *leader_cx.cx;
         // The follower's chosen prefix may be ahead of the leader's. This happens if the leader knows only a retired
         // configuration, in which no node votes any more (R6).
@@ -248,6 +256,7 @@ impl Replica {
             // while this node catches up.
             return self.resign();
         }
+
         leader_cx.record_ack(from, &ack);
     }
 }

@@ -54,6 +54,7 @@ pub fn next_process_number(incarnation: Incarnation, last: u64, unix_micros: u64
     let start = FIRST_PROCESS_NUMBER + tag(incarnation) * PROCESS_RANGE;
     let by_clock = start + (unix_micros / MICROS_PER_PROCESS_NUMBER).min(PROCESS_RANGE / 2);
     let number = by_clock.max(last + 1).next_multiple_of(2);
+
     if number < start + PROCESS_RANGE {
         return number;
     }

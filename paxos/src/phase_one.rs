@@ -109,10 +109,11 @@ impl PhaseOne {
 
     /// L3 ii, L7: returns the members of `configuration` whose promise covers every slot from `first` on.
     fn promisers(&self, configuration: &Configuration, first: Slot) -> NodeSet {
-        let speaks = |member: &&MemberId| self.newcomers.get(member).is_none_or(|from| *from <= first);
+        let covers_first = |member: &&MemberId| self.newcomers.get(member).is_none_or(|from| *from <= first);
+        // A promise omits its votes in decided slots. If it counted there, a chosen slot could appear to be free.
         let has_votes = |member: &&MemberId| !self.reports_decided(**member, first) || mutated(Mutant::DecidedIgnored);
-        let whole = self.promised.iter().filter(speaks).filter(has_votes);
-        whole.filter_map(|member| index_of(configuration, *member)).collect()
+        let counted = self.promised.iter().filter(covers_first).filter(has_votes);
+        counted.filter_map(|member| index_of(configuration, *member)).collect()
     }
 
     /// L3 ii, L9: adds a page of a promise. Returns `Some(Some(slot))` if another page must be requested from `slot`
@@ -126,23 +127,30 @@ impl PhaseOne {
         votes: Vec<Vote>,
         decided: Slot,
     ) -> Option<Option<Slot>> {
-        let old = self.ballot != ballot && !mutated(Mutant::OldPromiseCounted);
-        let repeated = self.promised.contains(&from);
-        if (old || repeated || first != self.expected(from)) && !(repeated && mutated(Mutant::PromiseCountedTwice)) {
+        // A promise of another ballot does not bind its sender to this one, and a skipped page could hide a vote for a
+        // chosen value.
+        let is_other_ballot = self.ballot != ballot && !mutated(Mutant::OldPromiseCounted);
+        let is_repeated = self.promised.contains(&from);
+        if (is_other_ballot || is_repeated || first != self.expected(from))
+            && !(is_repeated && mutated(Mutant::PromiseCountedTwice))
+        {
             return None;
         }
+
         let reported = self.decided.entry(from).or_default();
         *reported = decided.max(*reported);
-        let top = votes.iter().map(|vote| vote.ballot).max();
+
+        let highest = votes.iter().map(|vote| vote.ballot).max();
         for vote in votes {
-            wrong!(AdoptByAcceptor if Some(vote.ballot) < top => continue);
+            wrong!(AdoptByAcceptor if Some(vote.ballot) < highest => continue);
             let known = self.votes.get(&vote.slot).map(|(ballot, _)| *ballot);
             let best = self.votes.entry(vote.slot).or_insert((vote.ballot, Value::Noop));
-            let late = self.newcomers.contains_key(&from);
-            if outranks(vote.ballot, known) || (late && mutated(Mutant::LatecomerBelieved)) {
+            let is_newcomer = self.newcomers.contains_key(&from);
+            if outranks(vote.ballot, known) || (is_newcomer && mutated(Mutant::LatecomerBelieved)) {
                 *best = (vote.ballot, vote.value);
             }
         }
+
         match to {
             Some(last) if !mutated(Mutant::PartialPromise) => {
                 self.pages.insert(from, last.next());
@@ -162,6 +170,7 @@ impl PhaseOne {
         // The earlier slots are already proposed or chosen.
         self.votes = self.votes.split_off(&first);
         wrong!(AdoptNone => self.votes.clear());
+
         let votes = self.votes.range(first..).take_while(move |(slot, _)| **slot <= to);
         votes.map(|(slot, (_, value))| (*slot, value))
     }
@@ -185,7 +194,7 @@ impl PhaseOne {
 }
 
 /// L3 iii: returns whether a vote of ballot `vote` replaces the best vote reported for its slot so far. The highest
-/// ballot wins.
+/// ballot wins: once a value is chosen, every higher ballot proposes that value, while a lower one may have any.
 fn outranks(vote: Ballot, best: Option<Ballot>) -> bool {
     match best {
         None => !mutated(Mutant::AdoptConfirmed),

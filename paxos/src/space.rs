@@ -83,16 +83,18 @@ impl Context {
 impl Replica {
     /// Handles the driver's report of the free disk space.
     pub(crate) fn on_space(&mut self, level: DiskSpace) {
-        let before = self.cx.space.is_exhausted();
+        let was_exhausted = self.cx.space.is_exhausted();
         self.cx.space.level = level;
+
         if level != DiskSpace::Ample {
             // C4: trim immediately to free space.
             self.trimming.trim(&mut self.cx, &self.reconfiguration);
         }
-        if before == self.cx.space.is_exhausted() {
+
+        if was_exhausted == self.cx.space.is_exhausted() {
             return;
         }
-        if before {
+        if was_exhausted {
             self.cx.event(Event::SpaceRegained);
             self.election.reset_timeout(&mut self.cx);
         } else {
@@ -100,6 +102,7 @@ impl Replica {
             if self.cx.has_space() {
                 return;
             }
+
             self.proposals.reject_own(&mut self.cx, RejectionReason::NoSpace);
             self.abort_snapshot_for_space();
             self.resign();

@@ -248,12 +248,14 @@ impl FollowerTransferState {
         let Some(OutgoingTransfer { to, requests, began }) = self.outgoing.take() else {
             return;
         };
+
         let took: Duration = cx.now.since(began);
         if ballot.is_some_and(|ballot| ballot.leader == to) || mutated(Mutant::BackoffEndsWithTerm) {
             self.backoff.record_success(to);
         } else {
             self.backoff.record_failure(cx, to);
         }
+
         match ballot {
             Some(ballot) if ballot.leader == to => {
                 cx.event(Event::HandedOver { to, took });
@@ -277,7 +279,8 @@ impl LeaderContext<'_> {
             transfer.requests.push(id);
             return;
         }
-        let verdict = match to {
+
+        let successor = match to {
             _ if self.leading.transfer.is_in_progress() => Err(TransferRejection::Busy),
             Some(PREFERRED_SUCCESSOR) => {
                 let mut below = self.cx.options.reluctance;
@@ -288,7 +291,7 @@ impl LeaderContext<'_> {
             None if !self.leading.could_elect_another(self.cx) => Err(TransferRejection::NoQuorum),
             None => self.best_successor().ok_or(TransferRejection::NoneFit),
         };
-        match verdict {
+        match successor {
             Ok(successor) => self.begin_transfer(successor, vec![id]),
             Err(reason) => self.cx.fail_transfer(to, vec![id], reason),
         }
@@ -315,6 +318,7 @@ impl LeaderContext<'_> {
             stage: TransferStage::PreVote,
             votes,
         });
+
         self.cx.event(Event::HandingOver { to: to.node });
         // The successor's response reports how far it has caught up.
         self.send_heartbeats();
@@ -327,6 +331,7 @@ impl LeaderContext<'_> {
         if let Some(transfer) = &self.leading.transfer.current {
             return transfer.stage != TransferStage::PreVote && self.leading.could_elect_another(self.cx);
         }
+
         if let Some(successor) = self.due_successor(u32::MAX) {
             self.begin_transfer(successor, Vec::new());
         }
@@ -338,27 +343,30 @@ impl LeaderContext<'_> {
         let Some(transfer) = &self.leading.transfer.current else {
             return;
         };
-        let (to, stage) = (transfer.to, transfer.stage);
+
+        let to = transfer.to;
+        let stage = transfer.stage;
         let Some(follower) = self.leading.followers.get(to) else {
             return self.abort_transfer(TransferRejection::NoSuchMember);
         };
         if follower.contact.reluctance().is_none() {
             return self.abort_transfer(TransferRejection::Unfit);
         }
+
         // D13: writes continue until the read leases have expired.
-        let lends = self.read_leases.granted_for(self.cx).is_some() && !mutated(Mutant::HandedOverLending);
+        let has_read_leases = self.read_leases.granted_for(self.cx).is_some() && !mutated(Mutant::HandedOverLending);
         match stage {
             TransferStage::PreVote if !transfer.lacks_votes(self.cx) => self.await_catch_up(),
-            TransferStage::CatchingUp if follower.is_caught_up(self.cx) && !lends => self.stop_proposing(),
+            TransferStage::CatchingUp if follower.is_caught_up(self.cx) && !has_read_leases => self.stop_proposing(),
             TransferStage::Draining if self.leading.is_idle() => self.release(),
             _ => {}
         }
     }
 
     fn await_catch_up(&mut self) {
-        let lent = self.read_leases.granted_for(self.cx).unwrap_or_default();
+        let lease_left = self.read_leases.granted_for(self.cx).unwrap_or_default();
         if let Some(transfer) = &mut self.leading.transfer.current {
-            transfer.until = self.cx.now + lent + self.cx.effective_timeout();
+            transfer.until = self.cx.now + lease_left + self.cx.effective_timeout();
             transfer.stage = TransferStage::CatchingUp;
         }
         self.advance_transfer();
@@ -371,6 +379,7 @@ impl LeaderContext<'_> {
             transfer.until = until;
             transfer.stage = TransferStage::Draining;
         }
+
         if idle {
             self.release();
         }
@@ -384,8 +393,10 @@ impl LeaderContext<'_> {
         if current.is_some_and(|transfer| transfer.lacks_votes(self.cx)) || !self.leading.could_elect_another(self.cx) {
             return self.abort_transfer(TransferRejection::NoQuorum);
         }
+
         let until = self.cx.now + self.cx.effective_timeout();
-        let (ballot, round) = (self.leading.ballot(), self.leading.heartbeat.round());
+        let ballot = self.leading.ballot();
+        let round = self.leading.heartbeat.round();
         self.leading.transfer.released_round = round;
         let Some(transfer) = &mut self.leading.transfer.current else {
             return;
@@ -400,6 +411,7 @@ impl LeaderContext<'_> {
         let Some(transfer) = self.leading.transfer.current.take() else {
             return;
         };
+
         self.leading.transfer.failback_since = None;
         self.succession.backoff.record_failure(self.cx, transfer.to.node);
         self.cx.fail_transfer(Some(transfer.to.node), transfer.requests, reason);
@@ -430,19 +442,21 @@ impl LeaderContext<'_> {
     /// E2, E4: transfers leadership to a caught-up node with a lower reluctance. This happens only once a node with a
     /// lower reluctance has been able to lead for long enough.
     fn consider_failback(&mut self) {
-        let Some(rest) = self.cx.options.hand_back else { return };
+        let Some(delay) = self.cx.options.hand_back else { return };
         if self.cx.options.reluctance == 0 {
             return;
         }
-        let ranks = self.successors(self.cx.options.reluctance, rest);
+
+        let ranks = self.successors(self.cx.options.reluctance, delay);
         let since = &mut self.leading.transfer.failback_since;
         if ranks.is_empty() {
             *since = None;
             return;
         }
-        let is_due = self.cx.now.since(*since.get_or_insert(self.cx.now)) >= rest;
+
+        let is_due = self.cx.now.since(*since.get_or_insert(self.cx.now)) >= delay;
         let best = ranks.iter().filter(|rank| !rank.lagging && !rank.backs_off).min();
-        if let Some(best) = best.filter(|_| is_due) {
+        if is_due && let Some(best) = best {
             self.begin_transfer(best.member, Vec::new());
         }
     }
@@ -464,8 +478,10 @@ impl Replica {
         if ballot < self.acceptor.promised() {
             return self.reject(from, ballot);
         }
+
         self.follow(from, ballot);
         self.record_commit(ballot, chosen);
+
         let expires = self.takeover_expiry();
         self.succession.requested = Some(TakeoverRequest {
             release,
@@ -479,10 +495,10 @@ impl Replica {
     /// for one election timeout. An old echo shows that the leader's messages are delayed, as after a pause.
     fn takeover_expiry(&self) -> Time {
         let interval = self.cx.heartbeat_interval();
-        let sent_by = self
-            .freshness
-            .echoed()
-            .map_or(self.cx.now, |echoed| echoed + interval * 2);
+        let sent_by = match self.freshness.echoed() {
+            Some(echoed) => echoed + interval * 2,
+            None => self.cx.now,
+        };
         (self.cx.now + interval).min(sent_by + self.cx.effective_timeout())
     }
 
@@ -497,6 +513,7 @@ impl Replica {
         else {
             return;
         };
+
         let has_expired = self.cx.now > expires && !mutated(Mutant::TakeoverRequestKept);
         if has_expired || self.election.followed() != Some(release.ballot) {
             self.succession.requested = None;
@@ -511,7 +528,7 @@ impl Replica {
     pub(crate) fn transfer_target(&self) -> Option<NodeId> {
         match &self.role {
             Role::Leader(leading) => leading.transfer.current.as_ref().map(|transfer| transfer.to.node),
-            _ => self.succession.outgoing.as_ref().map(|handed| handed.to),
+            _ => self.succession.outgoing.as_ref().map(|outgoing| outgoing.to),
         }
     }
 }

@@ -85,9 +85,12 @@ impl Context {
     fn succession_delay(&self, leader: NodeId) -> Duration {
         let configuration = self.configurations.newest();
         let region = |node| configuration.member(node).map(|member| member.region.as_str());
-        let (me, home) = (self.me().node, region(leader));
+        let me = self.me().node;
+        let home = region(leader);
         let is_remote = region(me) != home;
-        let (mut position, mut is_listed_earlier) = (0, true);
+
+        let mut position = 0;
+        let mut is_listed_earlier = true;
         for index in configuration.leaders() {
             let other = &configuration.members()[usize::from(index)];
             is_listed_earlier &= other.node != me;
@@ -99,6 +102,7 @@ impl Context {
             };
             position += u32::from(is_ahead && other.node != leader);
         }
+
         // Within a region, the measured round trip mostly reflects pauses of the two processes.
         let distance = if is_remote {
             self.round_trip(leader) / 2
@@ -120,8 +124,10 @@ impl Failover {
             // A message that was in flight when the port closed would have arrived by now.
             self.discard_hint(cx);
         }
+
         self.followed = Some((ballot, cx.now));
-        (self.is_first_attempt, self.has_yielded) = (true, false);
+        self.is_first_attempt = true;
+        self.has_yielded = false;
         self.deadline(cx)
     }
 
@@ -143,17 +149,23 @@ impl Failover {
         if ballot.leader != node || !self.is_first_attempt || self.has_yielded || self.hinted_at.is_some() {
             return None;
         }
+
         if cx.now < self.ignores_hints_until && !mutated(Mutant::FalseHintForgotten) {
             self.discard_hint(cx);
             return None;
         }
-        (self.hinted_at, self.min_reluctance) = (Some(cx.now), min_reluctance);
+
+        self.hinted_at = Some(cx.now);
+        self.min_reluctance = min_reluctance;
         Some(self.deadline(cx))
     }
 
     /// E14: returns the deadline of the first attempt with the current timeout, unless it is over or postponed.
     pub(super) fn current_deadline(&self, cx: &Context) -> Option<Time> {
-        (self.is_first_attempt && !self.has_yielded).then(|| self.deadline(cx).max(cx.now))
+        if !self.is_first_attempt || self.has_yielded {
+            return None;
+        }
+        Some(self.deadline(cx).max(cx.now))
     }
 
     /// E9: drops the hint, and ignores further ones for a while.
@@ -165,15 +177,18 @@ impl Failover {
     /// E9: handles a pre-vote that has failed. If it was started by a hint, returns the deadline that the first attempt
     /// would have had without one, so that a hint never delays an election.
     pub(super) fn on_pre_vote_failed(&mut self, cx: &Context) -> Option<Time> {
-        self.is_hinted().then(|| {
-            self.discard_hint(cx);
-            self.deadline(cx).max(cx.now)
-        })
+        if !self.is_hinted() {
+            return None;
+        }
+
+        self.discard_hint(cx);
+        Some(self.deadline(cx).max(cx.now))
     }
 
     /// Ends the first attempt. Until a leader is heard from again, all waits are random (E2).
     pub(super) fn end_first_attempt(&mut self) {
-        (self.is_first_attempt, self.hinted_at) = (false, None);
+        self.is_first_attempt = false;
+        self.hinted_at = None;
     }
 
     /// E9: returns whether a pre-vote that starts now reports a closed port.
@@ -183,8 +198,13 @@ impl Failover {
 
     /// E9: returns until when a pre-vote that reports a closed port waits for a late heartbeat, if it still does.
     pub(super) fn awaits_heartbeat_until(&self, cx: &Context) -> Option<Time> {
-        let (_, heard) = self.followed.filter(|_| self.is_hinted())?;
-        Some(heard + cx.hinted_silence() + self.rank_delay(cx)?).filter(|until| cx.now < *until)
+        if !self.is_hinted() {
+            return None;
+        }
+
+        let (_, heard) = self.followed?;
+        let until = heard + cx.hinted_silence() + self.rank_delay(cx)?;
+        (cx.now < until).then_some(until)
     }
 
     /// E8: postpones the first attempt for another node's pre-vote, unless it is due after `due` anyway. Returns the
@@ -192,18 +212,25 @@ impl Failover {
     pub(super) fn yield_once(&mut self, cx: &Context, due: Time) -> Option<Time> {
         // The other node needs a round trip for its pre-vote, an fsync, and half a round trip for its `Prepare`.
         let until = cx.now + cx.response_timeout() + cx.options.heartbeat_interval + self.rank_delay(cx)?;
-        let yields = !self.has_yielded && due < until;
-        self.has_yielded |= yields;
-        yields.then_some(until)
+        if self.has_yielded || due >= until {
+            return None;
+        }
+
+        self.has_yielded = true;
+        Some(until)
     }
 
     /// E8: returns how much longer than the first possible successor this node waits, or `None` after the first
     /// attempt.
     pub(super) fn rank_delay(&self, cx: &Context) -> Option<Duration> {
-        let (ballot, _) = self.followed.filter(|_| self.is_first_attempt)?;
+        if !self.is_first_attempt {
+            return None;
+        }
+        let (ballot, _) = self.followed?;
         if mutated(Mutant::RanksIgnored) {
             return Some(Duration::ZERO);
         }
+
         let reluctance_delay = match self.hinted_at {
             Some(_) => cx.options.election_timeout / 20 * cx.wait_steps().saturating_sub(self.min_reluctance),
             None => cx.options.election_timeout / 10 * cx.wait_steps(),

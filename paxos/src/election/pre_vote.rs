@@ -59,10 +59,12 @@ impl Replica {
         self.send_pre_vote(PROBE_ATTEMPT, peers);
     }
 
-    /// E1: before raising its ballot, a node checks that a phase-1 quorum has lost the leader too.
+    /// E1: before raising its ballot, a node checks that a phase-1 quorum has lost the leader too. Otherwise a single
+    /// node with a bad link could keep deposing a healthy leader.
     pub(super) fn start_pre_vote(&mut self) {
         self.on_leader_timeout();
         wrong!(CanvassSkipped => return self.campaign(None));
+
         self.election.attempt += 1;
         self.election.timeout_at = self.cx.now + self.cx.response_timeout() * 2;
         let (attempt, resend_at) = if self.election.failover.is_hinted() {
@@ -77,6 +79,7 @@ impl Replica {
             granted: alloc::vec![self.cx.me()],
             answered: alloc::vec![self.cx.me()],
         });
+
         self.cx.event(Event::Canvassing);
         self.send_pre_vote(attempt, self.cx.peers());
         self.campaign_if_granted();
@@ -91,10 +94,12 @@ impl Replica {
     /// that have responded without granting it.
     pub(super) fn continue_pre_vote(&mut self) {
         self.campaign_if_granted();
+
         let resend_at = self.next_resend();
         let Role::PreCandidate(pre_vote) = &mut self.role else {
             return;
         };
+
         pre_vote.resend_at = resend_at;
         let mut denied = pre_vote.answered.clone();
         denied.retain(|member| !pre_vote.granted.contains(member));
@@ -122,30 +127,40 @@ impl Replica {
         if TransferStep::of(request.attempt).is_some() {
             return self.on_transfer_pre_vote(from, request.attempt, request.chosen);
         }
+
         // The request carries the sender's chosen prefix, so a node without a leader still finds out that it is behind.
         if !mutated(Mutant::CanvassUntold) {
             self.cx.log.raise_known(request.chosen);
             self.catch_up.record_ahead_peer(&self.cx, from, request.chosen);
         }
+
         // A13: a node with a full disk still serves the log, so it must also pass its watermarks to a new member.
         let needs_watermarks = request.attempt == PROBE_ATTEMPT && request.chosen == Slot::ZERO;
         let responds = self.may_vote() || (needs_watermarks && self.watermarks.is_trusted(&self.cx));
         if !responds {
             return;
         }
+
         self.watermarks.confirm_self();
         let Some(remembered) = self.watermarks.report_for(&self.cx, from) else {
             return;
         };
-        let in_reach = request.chosen >= self.cx.log.trimmed();
-        if in_reach && request.attempt != PROBE_ATTEMPT {
+
+        // L7: this node's promise would count only after the requester has fetched the slots that this node has
+        // trimmed.
+        let can_catch_up = request.chosen >= self.cx.log.trimmed();
+        if can_catch_up && request.attempt != PROBE_ATTEMPT {
             self.yield_to_pre_vote(from);
         }
+
         // D3, D4: deny the pre-vote while a granted lease would forbid the promise.
-        let free = self.promise_delay().is_zero();
-        let granted = (self.has_lost_leader(&request) && in_reach && free) || mutated(Mutant::CanvassGranted);
-        let (promised, mut chosen) = (self.acceptor.promised(), self.cx.log.chosen());
+        let may_promise = self.promise_delay().is_zero();
+        let granted =
+            (self.has_lost_leader(&request) && can_catch_up && may_promise) || mutated(Mutant::CanvassGranted);
+        let promised = self.acceptor.promised();
+        let mut chosen = self.cx.log.chosen();
         wrong!(CanvassUntold => chosen = Slot::ZERO);
+
         self.cx.send(
             from,
             Message::CanvassReply(message::CanvassReply {
@@ -162,22 +177,24 @@ impl Replica {
     /// E1, E9: returns whether this node is neither a healthy leader nor a candidate, and has not heard from one for
     /// long enough to grant `request`.
     fn has_lost_leader(&self, request: &Canvass) -> bool {
-        let busy = match &self.role {
+        let is_active = match &self.role {
             Role::Leader(leading) => leading.is_healthy(),
             Role::Candidate(_) => self.cx.now < self.election.timeout_at,
             Role::Follower | Role::PreCandidate(_) => false,
         };
+
         let timeout = self.cx.options.election_timeout;
         let mut silence = timeout;
         if request.reports_closed_port() {
             silence = self.cx.hinted_grant_silence();
             wrong!(HintBelieved => silence = core::time::Duration::ZERO);
         }
+
         let heard_within = |heard: Option<Time>, span| heard.is_some_and(|heard| self.cx.now.since(heard) < span);
         let leader = self.election.leader_heard_at;
         // A candidate that was heard before the leader has won or lost since.
         let candidate = self.election.candidate_heard_at.filter(|heard| Some(*heard) > leader);
-        !busy && !heard_within(leader, silence) && !heard_within(candidate, timeout)
+        !is_active && !heard_within(leader, silence) && !heard_within(candidate, timeout)
     }
 
     /// E8: postpones this node's first attempt, if `from` has started its pre-vote earlier.
@@ -191,6 +208,7 @@ impl Replica {
             }
             _ => return,
         };
+
         if let Some(until) = self.election.failover.yield_once(&self.cx, due) {
             self.role = Role::Follower;
             self.election.timeout_at = until;
@@ -203,6 +221,7 @@ impl Replica {
         if let Some(step) = TransferStep::of(reply.attempt) {
             return self.on_transfer_pre_vote_reply(from, step, &reply);
         }
+
         let message::CanvassReply {
             attempt,
             granted,
@@ -214,6 +233,7 @@ impl Replica {
         // The peer may know of more chosen slots. Those slots may contain a newer configuration, which may be the only
         // one that can still elect a leader if too many members of the previous one are gone (R6).
         self.cx.log.raise_known(chosen);
+
         if let Role::PreCandidate(pre_vote) = &mut self.role
             && attempt == pre_vote.attempt
         {

@@ -26,6 +26,7 @@ impl TransferBackoff {
     pub(super) fn record_failure(&mut self, cx: &Context, to: NodeId) {
         let failures = self.0.get(&to).map_or(0, |(failures, _)| *failures);
         self.0.insert(to, ((failures + 1).min(MAX_DOUBLINGS), cx.now));
+
         let newest = cx.configurations.newest();
         self.0.retain(|node, _| newest.member(*node).is_some());
     }

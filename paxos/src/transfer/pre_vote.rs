@@ -55,6 +55,8 @@ impl SuccessorVotes {
         let promising: Vec<MemberId> = self.votes.keys().copied().collect();
         let mut voting = promising.clone();
         voting.retain(|member| self.votes[member]);
+        // If the successor could be elected but could not commit, the transfer would replace a working leader by one
+        // that cannot serve.
         self.has_voted(successor)
             && cx.have_quorum(Phase::One, &promising)
             && (cx.have_quorum(Phase::Two, &voting) || mutated(Mutant::SuccessorCannotCommit))
@@ -82,16 +84,20 @@ impl Replica {
         if !self.would_promise(chosen.next()) || (is_request && !self.is_possible_successor()) {
             return;
         }
+
         if is_request {
             self.send_pre_vote(TransferStep::Poll.tag(attempt), self.cx.peers());
         }
+
         let granted = self.would_vote(chosen.next());
         let Some(vote) = self.transfer_reply(from, TransferStep::Vote.tag(attempt), granted, None) else {
             return;
         };
         wrong!(PreVoteSkipsDisk => return self.cx.send(from, vote));
+
         // Only a write reveals that an idle disk hangs.
-        let (record, vote) = (self.watermarks.record(&self.cx), self.cx.envelope(from, vote));
+        let record = self.watermarks.record(&self.cx);
+        let vote = self.cx.envelope(from, vote);
         self.write(vec![record], vec![vote]);
     }
 
@@ -100,6 +106,7 @@ impl Replica {
         let is_echo = matches!(step, TransferStep::Request | TransferStep::Poll);
         let granted = reply.granted || is_echo;
         let can_vote = self.would_promise(self.cx.log.chosen().next());
+
         let Some(leading) = self.role.leading_mut() else {
             let attempt = TransferStep::Report.tag(reply.attempt);
             if matches!(step, TransferStep::Poll | TransferStep::Vote)
@@ -110,11 +117,13 @@ impl Replica {
             }
             return;
         };
+
         let pending = leading.transfer.pending_votes();
         let request = TransferStep::Request.tag(reply.attempt);
         let Some((successor, votes)) = pending.filter(|(_, votes)| votes.request == request) else {
             return;
         };
+
         match step {
             TransferStep::Poll | TransferStep::Vote => {
                 votes.votes.insert(from, granted);
@@ -124,7 +133,9 @@ impl Replica {
                 votes.votes.extend(reported);
             }
             TransferStep::Request if from == successor => {
-                votes.votes.extend(can_vote.then_some((self.cx.me(), true)));
+                if can_vote {
+                    votes.votes.insert(self.cx.me(), true);
+                }
                 self.send_pre_vote(TransferStep::Poll.tag(request), self.cx.peers());
             }
             TransferStep::Report | TransferStep::Request => {}

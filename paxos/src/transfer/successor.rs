@@ -43,14 +43,18 @@ impl LeaderState {
         if !may_lead(cx.configurations.newest(), member) {
             return Err(TransferRejection::CannotLead);
         }
+
         let follower = self.followers.get(member).ok_or(TransferRejection::Unheard)?;
         if !self.is_responsive(cx, member) {
             return Err(TransferRejection::Unheard);
         }
-        follower.contact.reluctance().ok_or(TransferRejection::Unfit)?;
+        if follower.contact.reluctance().is_none() {
+            return Err(TransferRejection::Unfit);
+        }
         if follower.chosen() < cx.log.trimmed() {
             return Err(TransferRejection::Behind);
         }
+
         if !self.could_elect_another(cx) {
             return Err(TransferRejection::NoQuorum);
         }
@@ -60,7 +64,7 @@ impl LeaderState {
     /// Returns whether the reachable members could elect another leader. This node does not count while its disk is
     /// stalled, because it could not promise.
     pub(super) fn could_elect_another(&self, cx: &Context) -> bool {
-        let own = Some(cx.me()).filter(|_| !cx.is_stalled());
+        let own = if cx.is_stalled() { None } else { Some(cx.me()) };
         self.reaches_quorum(cx, Phase::One, own)
     }
 }
@@ -90,6 +94,7 @@ impl LeaderContext<'_> {
             if reluctance >= below {
                 return None;
             }
+
             Some(SuccessorRank {
                 backs_off: self.succession.backoff.is_waiting(cx, member.node, backoff),
                 reluctance,
