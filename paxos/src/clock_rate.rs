@@ -76,32 +76,33 @@ impl ClockSample {
     /// lower and the upper bound as the local clock measured it.
     fn elapsed(&self, later: &ClockSample) -> (u128, u128, u128) {
         let theirs = later.theirs.at.since(self.theirs.at);
-        let (least, most) = (later.sent.since(self.arrived), later.arrived.since(self.sent));
-        (theirs.as_nanos(), least.as_nanos(), most.as_nanos())
+        let shortest = later.sent.since(self.arrived);
+        let longest = later.arrived.since(self.sent);
+        (theirs.as_nanos(), shortest.as_nanos(), longest.as_nanos())
     }
 
     /// Returns whether either clock has advanced by [`MIN_COMPARISON_INTERVAL`] between the samples. Using both clocks
     /// makes both nodes detect drift at the same time.
     fn is_comparable(&self, later: &ClockSample) -> bool {
-        let (theirs, least, _) = self.elapsed(later);
-        theirs.max(least) >= MIN_COMPARISON_INTERVAL.as_nanos()
+        let (theirs, shortest, _) = self.elapsed(later);
+        theirs.max(shortest) >= MIN_COMPARISON_INTERVAL.as_nanos()
     }
 
     /// Returns the minimum drift that the two samples prove, in parts per million. It is positive if the peer's clock
     /// is faster.
     fn difference(&self, later: &ClockSample) -> i64 {
-        let (theirs, least, most) = self.elapsed(later);
-        if theirs > most {
-            parts_per_million(theirs - most, most)
+        let (theirs, shortest, longest) = self.elapsed(later);
+        if theirs > longest {
+            parts_per_million(theirs - longest, longest)
         } else {
-            -parts_per_million(least.saturating_sub(theirs), least)
+            -parts_per_million(shortest.saturating_sub(theirs), shortest)
         }
     }
 
     /// Returns the maximum drift that is consistent with the two samples, in parts per million.
     fn largest_difference(&self, later: &ClockSample) -> i64 {
-        let (theirs, least, most) = self.elapsed(later);
-        parts_per_million(theirs.abs_diff(least), least).max(parts_per_million(theirs.abs_diff(most), most))
+        let (theirs, shortest, longest) = self.elapsed(later);
+        parts_per_million(theirs.abs_diff(shortest), shortest).max(parts_per_million(theirs.abs_diff(longest), longest))
     }
 }
 
@@ -115,17 +116,19 @@ impl ClockRate {
         }
     }
 
-    fn record(&mut self, reading: ClockSample, tolerance: i64) {
-        if self.baselines[0].is_some_and(|mark| mark.theirs.boot != reading.theirs.boot) {
+    fn record(&mut self, sample: ClockSample, tolerance: i64) {
+        if self.baselines[0].is_some_and(|baseline| baseline.theirs.boot != sample.theirs.boot) {
             // The peer has restarted. Its timestamps have a new origin, but come from the same machine's clock.
             *self = ClockRate::assuming(self.difference);
         }
-        let has_advanced = self.advance_baselines(reading);
+
+        let has_advanced = self.advance_baselines(sample);
         let baselines = self.baselines.into_iter().flatten();
-        let baselines = baselines.filter(|mark| mark.is_comparable(&reading));
-        let proven = baselines.clone().map(|mark| mark.difference(&reading));
+        let baselines = baselines.filter(|baseline| baseline.is_comparable(&sample));
+        let proven = baselines.clone().map(|baseline| baseline.difference(&sample));
         let proven = proven.max_by_key(|parts| parts.abs()).unwrap_or_default();
-        let possible = baselines.map(|mark| mark.largest_difference(&reading)).max();
+        let possible = baselines.map(|baseline| baseline.largest_difference(&sample)).max();
+
         let known = self.difference.abs();
         // A slow response neither proves nor refutes drift. If no response is fast enough to refute a difference, the
         // difference expires when the baselines advance.
@@ -136,15 +139,15 @@ impl ClockRate {
     }
 
     /// Keeps a new baseline sample every [`BASELINE_INTERVAL`]. Returns whether such an interval has ended.
-    fn advance_baselines(&mut self, reading: ClockSample) -> bool {
-        let is_old = |mark: ClockSample| reading.sent.since(mark.arrived) >= BASELINE_INTERVAL;
+    fn advance_baselines(&mut self, sample: ClockSample) -> bool {
+        let is_old = |baseline: ClockSample| sample.sent.since(baseline.arrived) >= BASELINE_INTERVAL;
         match self.baselines {
             [None, _] => {
-                self.baselines[0] = Some(reading);
+                self.baselines[0] = Some(sample);
                 return false;
             }
-            [Some(older), None] if is_old(older) => self.baselines[1] = Some(reading),
-            [_, Some(newer)] if is_old(newer) => self.baselines = [Some(newer), Some(reading)],
+            [Some(older), None] if is_old(older) => self.baselines[1] = Some(sample),
+            [_, Some(newer)] if is_old(newer) => self.baselines = [Some(newer), Some(sample)],
             _ => return false,
         }
         true
@@ -165,9 +168,9 @@ impl ClockRate {
     }
 
     /// Records a sample of the clock of `node`, and emits an event if the clock becomes usable or unusable for leases.
-    fn record_and_report(&mut self, cx: &mut Context, node: NodeId, reading: ClockSample) {
+    fn record_and_report(&mut self, cx: &mut Context, node: NodeId, sample: ClockSample) {
         let before = self.is_within_tolerance(cx);
-        self.record(reading, tolerance(cx));
+        self.record(sample, tolerance(cx));
         if self.is_within_tolerance(cx) != before {
             let parts = self.difference;
             cx.event(if before {
@@ -181,23 +184,25 @@ impl ClockRate {
 
 impl LeaderClock {
     /// Records the timestamps in a heartbeat of `ballot`.
-    pub(crate) fn record_heartbeat(&mut self, cx: &mut Context, ballot: Ballot, pulse: &HeartbeatTiming) {
+    pub(crate) fn record_heartbeat(&mut self, cx: &mut Context, ballot: Ballot, timing: &HeartbeatTiming) {
         if self.ballot != ballot {
             let rate = ClockRate::assuming(self.rate.difference);
             *self = LeaderClock { ballot, rate };
         }
-        let Some(heard) = pulse.heard.filter(|heard| heard.boot == cx.options.boot) else {
+
+        let Some(heard) = timing.heard.filter(|heard| heard.boot == cx.options.boot) else {
             return;
         };
-        let reading = ClockSample {
+
+        let sample = ClockSample {
             theirs: ProcessTime {
                 boot: 0,
-                at: pulse.sent,
+                at: timing.sent,
             },
             sent: heard.at,
             arrived: cx.now,
         };
-        self.rate.record_and_report(cx, ballot.leader, reading);
+        self.rate.record_and_report(cx, ballot.leader, sample);
     }
 
     /// D8: returns whether this node may grant leases.
@@ -219,18 +224,21 @@ impl LeaderContext<'_> {
         let Some(follower) = self.leading.followers.get_mut(from) else {
             return;
         };
-        let (rate, inherited) = (&mut follower.clock_rate, &mut self.leader_clock.rate);
+        let rate = &mut follower.clock_rate;
+        let inherited = &mut self.leader_clock.rate;
         if rate.baselines[0].is_none() && inherited.is_excessive(self.cx) {
             // This node's own clock may be the wrong one.
             *rate = ClockRate::assuming(inherited.difference);
         }
+
         let was_excessive = rate.is_excessive(self.cx);
-        let reading = ClockSample {
+        let sample = ClockSample {
             theirs: echo.heard,
             sent: echo.sent,
             arrived: self.cx.now,
         };
-        rate.record_and_report(self.cx, from.node, reading);
+        rate.record_and_report(self.cx, from.node, sample);
+
         if was_excessive && !rate.is_excessive(self.cx) {
             // This member's clock agrees with this node's, so stop suspecting this node's clock. If another member's
             // clock disagrees, that member detects the drift itself, as a follower.

@@ -50,10 +50,14 @@ impl Endorsements {
 
     /// D17: records an endorsement, unless its sender has promised a ballot above the leader's.
     pub(crate) fn record(&mut self, cx: &Context, ballot: Ballot, from: MemberId, endorsement: &Endorsement) {
+        // A member with a higher promise may have helped to elect another leader, whose writes this one does not know.
         if endorsement.promised > ballot && !mutated(Mutant::EndorsedPromiseIgnored) {
             return;
         }
-        let (boot, batch, received) = (endorsement.boot, endorsement.batch, cx.now);
+
+        let boot = endorsement.boot;
+        let batch = endorsement.batch;
+        let received = cx.now;
         let request = EndorsedRequest { boot, batch, received };
         let last = self.last.entry((endorsement.reader, from)).or_insert(request);
         if (boot, batch) >= (last.boot, last.batch) {
@@ -106,13 +110,17 @@ impl Context {
         if !self.is_distant(leader) || self.lease().is_some() {
             return Vec::new();
         }
+
         let mut others = self.peers();
         others.retain(|peer| self.is_voter(*peer) && !self.paths.is_down(peer.node));
+
         let mut take_region_of = |member| -> Vec<MemberId> {
             let region = self.region(member);
             others.extract_if(.., |peer| self.region(*peer) == region).collect()
         };
-        let (mut quorum, neighbours) = (take_region_of(leader), take_region_of(self.me()));
+
+        let mut quorum = take_region_of(leader);
+        let neighbours = take_region_of(self.me());
         let near_leader = quorum.len();
         for more in [&[self.me()][..], &neighbours, &others] {
             if self.have_quorum(Phase::Two, &quorum) {
@@ -127,7 +135,8 @@ impl Context {
 impl Replica {
     /// D17: has the requests up to `batch` endorsed. No read may be added to them afterwards.
     pub(crate) fn request_endorsements(&mut self, leader: MemberId, batch: u64) {
-        let (me, boot) = (self.cx.me(), self.cx.options.boot);
+        let me = self.cx.me();
+        let boot = self.cx.options.boot;
         let request = Endorse { leader, boot, batch };
         for member in self.cx.choose_endorsers(leader) {
             if member == me {
@@ -145,6 +154,7 @@ impl Replica {
         if !self.watermarks.is_trusted(&self.cx) && !mutated(Mutant::UnconfirmedDiskEndorses) {
             return;
         }
+
         let Endorse { leader, boot, batch } = request;
         if self.cx.configurations.knows(leader) {
             let endorsement = Endorsement {

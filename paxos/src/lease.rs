@@ -130,6 +130,7 @@ impl LeaseState {
         let mut longest = configured.max(implicit);
         wrong!(ImplicitLeaseForgotten => longest = configured.or(implicit));
         let wait = longest.unwrap_or_default();
+
         let forgets = mutated(Mutant::GrantForgotten);
         LeaseState {
             free_at: if forgets { now } else { now + wait },
@@ -141,13 +142,15 @@ impl LeaseState {
     /// node's waiting period after a restart is refused (D4).
     pub(crate) fn grant(&mut self, cx: &Context, ballot: Ballot, round: u64, span: Duration) -> bool {
         let Some(own) = cx.lease() else { return false };
+        // An unexpired grant to another leader is not replaced, because that leader may still serve reads under it.
         let is_superseded = self.grant.is_some_and(|grant| {
-            let runs = grant.ballot != ballot && grant.until > cx.now;
-            grant.ballot > ballot || (runs && !mutated(Mutant::GrantReplaced))
+            let is_held_by_other = grant.ballot != ballot && grant.until > cx.now;
+            grant.ballot > ballot || (is_held_by_other && !mutated(Mutant::GrantReplaced))
         });
         if span.is_zero() || span > own.duration || is_superseded {
             return false;
         }
+
         let until = cx.now + span;
         let grant = match self.grant {
             Some(grant) if grant.ballot == ballot => LeaseGrant {
@@ -187,10 +190,12 @@ impl LeaderState {
         let Some(lease) = cx.lease() else {
             return false;
         };
-        let (span, me) = (lease.holder_duration(), cx.me());
-        let given_back = self.transfer.released_round();
+
+        let span = lease.holder_duration();
+        let me = cx.me();
+        let released_round = self.transfer.released_round();
         let counts = |follower: &FollowerProgress| {
-            let since = follower.contact.granted_after(given_back);
+            let since = follower.contact.granted_after(released_round);
             since.is_some_and(|since| since + span > at) && follower.clock_rate.is_within_tolerance(cx)
         };
         let grantors = |configuration: &Configuration| {
@@ -199,6 +204,7 @@ impl LeaderState {
             wrong!(LeaseByHeads if members.len() > voters / 2 => return NodeSet::first(voters as u8));
             members
         };
+
         let old = cx.configurations.of(cx.log.chosen().next());
         wrong!(LeaseOfOldConfiguration => return old.is_quorum(Phase::Two, grantors(old)));
         // D3: a phase-2 quorum of each configuration, including a pending one, intersects all its phase-1 quorums.
@@ -217,13 +223,18 @@ impl LeaderState {
     /// Returns how long the lease still lasts without a renewal; `None` without one.
     pub(crate) fn lease_left(&self, cx: &Context) -> Option<Duration> {
         let lease = cx.lease()?;
-        let given_back = self.transfer.released_round();
-        let granted = |follower: &FollowerProgress| follower.contact.granted_after(given_back);
+
+        let released_round = self.transfer.released_round();
+        let granted = |follower: &FollowerProgress| follower.contact.granted_after(released_round);
         let since = self.quorum_since(cx, |follower| {
             granted(follower).filter(|_| follower.clock_rate.is_within_tolerance(cx))
         })?;
+
         let left = (since + lease.holder_duration()).since(cx.now);
-        (!left.is_zero()).then(|| left.min(lease.holder_duration()))
+        if left.is_zero() {
+            return None;
+        }
+        Some(left.min(lease.holder_duration()))
     }
 
     /// Returns the latest time `t` such that the followers with `moment(follower) >= t`, together with this leader,
@@ -231,19 +242,20 @@ impl LeaderState {
     /// itself.
     fn quorum_since(&self, cx: &Context, moment: impl Fn(&FollowerProgress) -> Option<Time>) -> Option<Time> {
         let me = cx.me();
-        let enough = |since: Time| {
+        let has_quorum = |since: Time| {
             cx.configurations
                 .all_have_quorum(cx.log.chosen(), Phase::Two, |configuration| {
-                    let there = self
+                    let recent = self
                         .followers
                         .matching(|follower| moment(follower).is_some_and(|at| at >= since));
-                    members(configuration, there.chain([me]))
+                    members(configuration, recent.chain([me]))
                 })
         };
+
         let moments = self.followers.iter().filter_map(|(_, follower)| moment(follower));
         let mut latest = None;
         for at in moments.chain([Time::NEVER]) {
-            if Some(at) > latest && enough(at) {
+            if Some(at) > latest && has_quorum(at) {
                 latest = Some(at);
             }
         }
@@ -353,6 +365,7 @@ impl HeartbeatAckState {
             ));
             self.reluctance = echo.fit;
         }
+
         if echo.granted {
             // D3: the lease starts when it was requested, because the response may have been delayed.
             let from_receipt = mutated(Mutant::LeaseFromReceipt);
@@ -363,9 +376,9 @@ impl HeartbeatAckState {
 
     /// E4: returns the start time of the lease that the member granted, or `None` if the leader has released that lease
     /// for a transfer.
-    fn granted_after(&self, given_back: u64) -> Option<Time> {
+    fn granted_after(&self, released_round: u64) -> Option<Time> {
         let (round, since) = self.granted?;
-        (round > given_back || mutated(Mutant::LeaseKept)).then_some(since)
+        (round > released_round || mutated(Mutant::LeaseKept)).then_some(since)
     }
 
     /// Returns the member's timestamp in its latest response.

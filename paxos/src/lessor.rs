@@ -122,7 +122,7 @@ impl Lessor {
         let ends = self
             .leases
             .iter()
-            .map(|(id, held)| (held.expires_at, held.granted_in, *id));
+            .map(|(id, timer)| (timer.expires_at, timer.granted_in, *id));
         ends.collect::<BTreeSet<_>>().into_iter().map(|(_, _, id)| id)
     }
 
@@ -148,8 +148,8 @@ impl Lessor {
 
     /// Removes a lease that has expired or was revoked.
     pub fn ended(&mut self, id: i64) {
-        if let Some(held) = self.leases.remove(&id) {
-            self.deadlines.remove(&(held.queued, id));
+        if let Some(timer) = self.leases.remove(&id) {
+            self.deadlines.remove(&(timer.queued, id));
         }
     }
 
@@ -160,6 +160,7 @@ impl Lessor {
         if term <= self.term {
             return;
         }
+
         self.term = term;
         if self.is_primary() {
             self.reset_timers(now);
@@ -168,14 +169,14 @@ impl Lessor {
 
     fn reset_timers(&mut self, now: Time) {
         self.deadlines.clear();
-        let rest = mutated(Mutant::RestArmed);
+        let from_grant = mutated(Mutant::RestArmed);
         let drift_ppm = self.drift_ppm;
-        for (id, held) in &mut self.leases {
-            let from = if rest { held.granted_at } else { now };
-            held.expires_at = from + with_drift_margin(held.ttl, drift_ppm);
-            held.queued = held.expires_at;
-            held.expiring = false;
-            self.deadlines.insert((held.queued, *id));
+        for (id, timer) in &mut self.leases {
+            let from = if from_grant { timer.granted_at } else { now };
+            timer.expires_at = from + with_drift_margin(timer.ttl, drift_ppm);
+            timer.queued = timer.expires_at;
+            timer.expiring = false;
+            self.deadlines.insert((timer.queued, *id));
         }
     }
 
@@ -186,6 +187,7 @@ impl Lessor {
         if self.leads == ballot {
             return;
         }
+
         self.leads = ballot;
         self.last_poll = None;
         if self.is_primary() {
@@ -217,21 +219,25 @@ impl Lessor {
         if self.leads != Some(ballot) {
             return RenewalResult::Later;
         }
-        let (is_primary, drift_ppm) = (self.is_primary(), self.drift_ppm);
-        let Some(held) = self.leases.get_mut(&id) else {
+
+        let is_primary = self.is_primary();
+        let drift_ppm = self.drift_ppm;
+        let Some(timer) = self.leases.get_mut(&id) else {
             return RenewalResult::Unknown;
         };
+
         // K5: it is unknown whether a proposed expiry will be chosen.
-        if !is_primary || (held.expiring && !mutated(Mutant::EndingRenewed)) {
+        if !is_primary || (timer.expiring && !mutated(Mutant::EndingRenewed)) {
             return RenewalResult::Later;
         }
-        held.expires_at = held.expires_at.max(arrived + with_drift_margin(held.ttl, drift_ppm));
-        if held.expiring {
-            held.expiring = false;
-            held.queued = held.expires_at;
-            self.deadlines.insert((held.queued, id));
+
+        timer.expires_at = timer.expires_at.max(arrived + with_drift_margin(timer.ttl, drift_ppm));
+        if timer.expiring {
+            timer.expiring = false;
+            timer.queued = timer.expires_at;
+            self.deadlines.insert((timer.queued, id));
         }
-        RenewalResult::Renewed { ttl: held.ttl }
+        RenewalResult::Renewed { ttl: timer.ttl }
     }
 
     /// Returns the remaining time of a lease, for a query that arrived while this node led under `ballot`.
@@ -240,12 +246,13 @@ impl Lessor {
         if self.leads != Some(ballot) {
             return TimeToLive::Later;
         }
+
         match self.leases.get(&id) {
             None => TimeToLive::Unknown,
             Some(_) if !self.is_primary() => TimeToLive::Later,
-            Some(held) => TimeToLive::Left {
-                ttl: held.ttl,
-                left: held.expires_at.since(now).min(held.ttl),
+            Some(timer) => TimeToLive::Left {
+                ttl: timer.ttl,
+                left: timer.expires_at.since(now).min(timer.ttl),
             },
         }
     }
@@ -254,41 +261,51 @@ impl Lessor {
     /// expiry. Each lease is returned once, unless it is passed to [`retry_expiry`](Lessor::retry_expiry). Call this
     /// regularly while the leader can reach a quorum, and never while it cannot.
     pub fn take_expired(&mut self, now: Time, most: usize) -> Option<(Ballot, Vec<(i64, Slot)>)> {
-        let paused = self
-            .last_poll
-            .replace(now)
-            .map_or(Duration::ZERO, |last_poll| now.since(last_poll));
+        let paused = match self.last_poll.replace(now) {
+            Some(last_poll) => now.since(last_poll),
+            None => Duration::ZERO,
+        };
         if paused > self.pause {
             // Allow a grace period for the keep-alives that were queued during the pause.
             self.grace_until = now + paused.min(self.pause * 4);
         }
-        let by = self.leads.filter(|_| self.is_primary() && now >= self.grace_until)?;
+
+        // K3: until its term is in the log, the timers have not restarted, and ignore the keep-alives that earlier
+        // leaders have acknowledged.
+        let by = self.leads?;
+        if !self.is_primary() || now < self.grace_until {
+            return None;
+        }
+
         let mut found = Vec::new();
         while found.len() < most
             && let Some((at, id)) = self.deadlines.first().copied()
             && at <= now
         {
             self.deadlines.remove(&(at, id));
-            let Some(held) = self.leases.get_mut(&id) else { continue };
-            if held.expires_at > now {
-                held.queued = held.expires_at;
-                self.deadlines.insert((held.queued, id));
+            let Some(timer) = self.leases.get_mut(&id) else {
+                continue;
+            };
+            if timer.expires_at > now {
+                timer.queued = timer.expires_at;
+                self.deadlines.insert((timer.queued, id));
             } else {
-                held.expiring = true;
-                found.push((id, held.granted_in));
+                timer.expiring = true;
+                found.push((id, timer.granted_in));
             }
         }
-        (!found.is_empty()).then_some((by, found))
+
+        if found.is_empty() { None } else { Some((by, found)) }
     }
 
     /// Queues these leases for expiry again, because the proposal may not have been chosen.
     pub fn retry_expiry(&mut self, now: Time, leases: &[(i64, Slot)]) {
-        for (id, born) in leases {
-            if let Some(held) = self.leases.get_mut(id)
-                && held.granted_in == *born
-                && held.expiring
+        for (id, granted_in) in leases {
+            if let Some(timer) = self.leases.get_mut(id)
+                && timer.granted_in == *granted_in
+                && timer.expiring
             {
-                held.queued = now;
+                timer.queued = now;
                 self.deadlines.insert((now, *id));
             }
         }

@@ -112,8 +112,11 @@ pub(crate) struct ReadLeaseState {
 impl ReadLeaseState {
     /// D11: returns how much of the prefix `chosen` may become visible now.
     pub(crate) fn visible_prefix(&self, cx: &Context, chosen: Slot) -> Slot {
-        let first = self.granted.first(cx.now).filter(|_| !mutated(Mutant::LentShown));
-        first.map_or(chosen, |lease| lease.prefix.min(chosen))
+        match self.granted.first(cx.now) {
+            // If a later slot became visible, the lease's holders could serve reads that miss an acknowledged write.
+            Some(lease) if !mutated(Mutant::LentShown) => lease.prefix.min(chosen),
+            _ => chosen,
+        }
     }
 
     /// Returns the time until the last read lease granted by this node expires, or `None` if none is valid.
@@ -124,9 +127,12 @@ impl ReadLeaseState {
     /// D14: stores a received read lease. The lease remains valid even if the leader has changed.
     fn receive(&mut self, cx: &Context, lease: message::ReadLease) {
         let message::ReadLease { since, span, prefix } = lease;
+        // The clock of an earlier process had another origin, so its timestamps say nothing about the expiry.
         if since.boot != cx.options.boot && !mutated(Mutant::ReadLeaseInherited) {
             return;
         }
+
+        // D10: the message may have been delayed for any time, so the lease does not start at its arrival.
         let mut until = since.at + span;
         wrong!(ReadLeaseFromArrival => until = cx.now + span);
         self.held.add(ReadLease { until, prefix }, cx.now);
@@ -149,8 +155,10 @@ impl Context {
     /// Returns the current heartbeat interval.
     pub(crate) fn heartbeat_interval(&self) -> Duration {
         let usual = self.options.heartbeat_interval;
-        self.write_within
-            .map_or(usual, |_| usual.min(self.options.lending.heartbeat_interval))
+        match self.write_within {
+            Some(_) => usual.min(self.options.lending.heartbeat_interval),
+            None => usual,
+        }
     }
 
     /// C5: returns whether this node may act as a witness for `ballot`, which it does not currently lead. A witness
@@ -163,21 +171,26 @@ impl Context {
 impl FollowerProgress {
     /// D10: returns the member's round trip if it is eligible for read leases.
     fn as_reader(&self, cx: &Context) -> Result<Duration, ReadLeaseDenial> {
-        let heard = self
-            .contact
-            .round_trip_estimate()
-            .filter(|_| self.silent_for(cx.now) < cx.effective_timeout());
-        match heard.ok_or(ReadLeaseDenial::Silent)?.round_trip {
-            _ if !self.clock_rate.is_within_tolerance(cx) => Err(ReadLeaseDenial::Clock),
-            far if far > cx.options.lending.farthest => Err(ReadLeaseDenial::Distance),
-            near => Ok(near),
+        let estimate = self.contact.round_trip_estimate().ok_or(ReadLeaseDenial::Silent)?;
+        if self.silent_for(cx.now) >= cx.effective_timeout() {
+            return Err(ReadLeaseDenial::Silent);
         }
+        if !self.clock_rate.is_within_tolerance(cx) {
+            return Err(ReadLeaseDenial::Clock);
+        }
+        if estimate.round_trip > cx.options.lending.farthest {
+            return Err(ReadLeaseDenial::Distance);
+        }
+
+        Ok(estimate.round_trip)
     }
 }
 
 impl LeaderState {
     /// D12, D13: returns the longest read lease that the leader may grant now.
     fn max_read_lease(&self, cx: &Context, proposals: &ProposalTracker) -> Result<Duration, ReadLeaseDenial> {
+        // D13: a transfer or a change lets another node lead before the leader lease ends. That node would not hold
+        // back its writes for the read leases of this one.
         let early = !self.knows_horizon() && !mutated(Mutant::ReadsLentEarly);
         let is_transferring = self.transfer.is_in_progress() && !mutated(Mutant::HandedOverLending);
         // A change recovered by phase 1 is already covered by the check of the horizon.
@@ -185,9 +198,12 @@ impl LeaderState {
         if early || is_transferring || (changing && !mutated(Mutant::ChangedLending)) {
             return Err(ReadLeaseDenial::Changing);
         }
-        self.lease_left(cx)
-            .filter(|_| self.is_healthy())
-            .ok_or(ReadLeaseDenial::NoLease)
+
+        // D12: once the leader lease has expired, another leader may make later slots visible.
+        match self.lease_left(cx) {
+            Some(left) if self.is_healthy() => Ok(left),
+            _ => Err(ReadLeaseDenial::NoLease),
+        }
     }
 
     /// Returns the length of a read lease now, if any member gets one.
@@ -206,30 +222,40 @@ impl LeaderState {
 impl LeaderContext<'_> {
     /// D10: grants new read leases to the members with each heartbeat round.
     pub(crate) fn renew_read_leases(&mut self) {
-        let (Some(write_within), Some(lease)) = (self.cx.write_within, self.cx.lease()) else {
+        let Some(write_within) = self.cx.write_within else {
             return;
         };
+        let Some(lease) = self.cx.lease() else { return };
         let Some(span) = self.leading.read_lease_duration(self.cx, self.proposals) else {
             return;
         };
+
         // D12: this node's own acceptor grants the leader lease too, because another candidate could otherwise win with
         // its promise.
-        let (ballot, round) = (self.leading.ballot(), self.leading.heartbeat.round());
+        let ballot = self.leading.ballot();
+        let round = self.leading.heartbeat.round();
         if !mutated(Mutant::LenderUnbound) && !self.leases.grant(self.cx, ballot, round, span.min(lease.duration)) {
             return;
         }
-        let (now, shown) = (self.cx.now, self.cx.log.chosen().max(self.leading.max_visible()));
-        let mut proposed = shown.max(Slot(self.leading.next().0 - 1));
-        wrong!(ReadLeaseOfChosen => proposed = shown);
-        let (rest, interval) = (write_within.saturating_sub(span), self.cx.heartbeat_interval());
-        let gather = if rest > interval * COALESCE_HEARTBEATS {
+
+        let now = self.cx.now;
+        let visible = self.cx.log.chosen().max(self.leading.max_visible());
+        let mut proposed = visible.max(Slot(self.leading.next().0 - 1));
+        wrong!(ReadLeaseOfChosen => proposed = visible);
+
+        let rest = write_within.saturating_sub(span);
+        let interval = self.cx.heartbeat_interval();
+        let coalesce = if rest > interval * COALESCE_HEARTBEATS {
             CoalesceMode::Hold(rest)
         } else {
             // Add half an interval, because heartbeats can be slightly late.
             CoalesceMode::Join(interval * COALESCE_HEARTBEATS + interval / 2)
         };
-        let (prefix, below) = self.read_leases.lease_prefix.next(shown, proposed, gather, now);
-        if let (Some(prefix), Some(left)) = (below, self.read_leases.granted_for(self.cx)) {
+
+        let (prefix, below) = self.read_leases.lease_prefix.next(visible, proposed, coalesce, now);
+        if let Some(prefix) = below
+            && let Some(left) = self.read_leases.granted_for(self.cx)
+        {
             self.grant_read_lease(lease, prefix, now + left.min(span));
         }
         self.grant_read_lease(lease, prefix, now + span);
@@ -237,8 +263,10 @@ impl LeaderContext<'_> {
 
     fn grant_read_lease(&mut self, lease: LeaseOptions, prefix: Slot, until: Time) {
         self.read_leases.granted.add(ReadLease { until, prefix }, self.cx.now);
+
         for (member, follower) in self.leading.followers.iter() {
-            if let (Some(since), Some(distance)) = (follower.contact.heard(), follower.contact.round_trip_estimate())
+            if let Some(since) = follower.contact.heard()
+                && let Some(distance) = follower.contact.round_trip_estimate()
                 && follower.as_reader(self.cx).is_ok()
             {
                 // The member took its timestamp before its response arrived here, so this duration is conservative.
@@ -265,6 +293,7 @@ impl Replica {
             // D8: this node's clock drifts too much, which a new or restarted leader does not know yet.
             return;
         }
+
         wrong!(LateLeaseServes => self.reads.lower_leased_prefix(&mut self.cx, lease.prefix));
         self.read_leases.receive(&self.cx, lease);
         if let Some(prefix) = self.read_leases.held(self.cx.now) {
@@ -275,9 +304,13 @@ impl Replica {
     /// Returns when the next read lease expires, if a chosen slot, a leadership transfer or a change may be waiting for
     /// that.
     pub(crate) fn read_lease_deadline(&self) -> Time {
-        let (Some(first), Some(leading)) = (self.read_leases.granted.first(self.cx.now), self.role.leading()) else {
+        let Some(leading) = self.role.leading() else {
             return Time::NEVER;
         };
+        let Some(first) = self.read_leases.granted.first(self.cx.now) else {
+            return Time::NEVER;
+        };
+
         let waits =
             leading.chosen_run().is_some() || leading.transfer.is_in_progress() || !self.proposals.changes.is_empty();
         if waits { first.until } else { Time::NEVER }
@@ -301,12 +334,15 @@ impl Replica {
 
     /// At the leader, while local reads are enabled: returns why `member` cannot serve reads locally.
     pub(crate) fn read_lease_denial(&self, member: MemberId) -> Option<ReadLeaseDenial> {
-        let leading = self.role.leading().filter(|_| self.cx.write_within.is_some())?;
+        self.cx.write_within?;
+        let leading = self.role.leading()?;
         let follower = leading.followers.get(member)?;
-        let lent = follower
-            .as_reader(&self.cx)
-            .and(leading.max_read_lease(&self.cx, &self.proposals));
-        lent.err()
-            .or((!follower.is_caught_up(&self.cx)).then_some(ReadLeaseDenial::Behind))
+
+        let eligible = follower.as_reader(&self.cx);
+        match eligible.and(leading.max_read_lease(&self.cx, &self.proposals)) {
+            Err(denial) => Some(denial),
+            Ok(_) if !follower.is_caught_up(&self.cx) => Some(ReadLeaseDenial::Behind),
+            Ok(_) => None,
+        }
     }
 }

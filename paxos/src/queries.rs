@@ -93,6 +93,7 @@ impl QueryTracker {
     }
 
     pub(crate) fn dispatch_ready(&mut self, cx: &mut Context) {
+        // K2: an answer from an older state could miss a grant or a revocation that has already been acknowledged.
         while let Some(entry) = self.ready.first_entry()
             && *entry.key() <= cx.log.applied()
         {
@@ -123,10 +124,11 @@ impl QueryTracker {
         if boot != cx.options.boot || result == Err(RejectionReason::NotLeader) {
             return;
         }
+
         if self.pending.remove(&number).is_some() {
             let outcome = match result {
                 Ok(answer) => Outcome::Told(answer),
-                Err(refusal) => Outcome::Refused(refusal),
+                Err(reason) => Outcome::Refused(reason),
             };
             cx.output(Output::Answer(RequestId(number), outcome));
         }
@@ -135,9 +137,9 @@ impl QueryTracker {
     /// Rejects the queries whose deadline has passed.
     pub(crate) fn expire(&mut self, cx: &mut Context, reason: RejectionReason) {
         let now = cx.now;
-        let late = self.pending.extract_if(.., |_, pending| pending.deadline <= now);
-        let late: Vec<u64> = late.map(|(number, _)| number).collect();
-        for number in late {
+        let expired = self.pending.extract_if(.., |_, pending| pending.deadline <= now);
+        let expired: Vec<u64> = expired.map(|(number, _)| number).collect();
+        for number in expired {
             cx.output(Output::Answer(RequestId(number), Outcome::Refused(reason)));
         }
     }
@@ -151,15 +153,13 @@ impl Replica {
                 .cx
                 .output(Output::Answer(id, Outcome::Refused(RejectionReason::Overloaded)));
         }
-        let put = None;
-        self.queries.pending.insert(
-            id.0,
-            PendingQuery {
-                text,
-                deadline,
-                sent: put,
-            },
-        );
+
+        let query = PendingQuery {
+            text,
+            deadline,
+            sent: None,
+        };
+        self.queries.pending.insert(id.0, query);
         self.proposals.schedule_expiry_check(&self.cx);
     }
 
@@ -169,7 +169,9 @@ impl Replica {
         if self.queries.is_idle() {
             return;
         }
-        let (me, boot) = (self.cx.me(), self.cx.options.boot);
+
+        let me = self.cx.me();
+        let boot = self.cx.options.boot;
         if let Some(leading) = self.role.leading() {
             for (number, question) in self.queries.due(&self.cx, leading.ballot(), Duration::MAX) {
                 self.on_query(me, boot, number, question);
@@ -194,14 +196,15 @@ impl Replica {
                 .queries
                 .respond(&mut self.cx, inquirer, Err(RejectionReason::NotLeader));
         };
+
         let question = LeaderQuery {
             inquirer,
             ballot: leader_cx.leading.ballot(),
             arrived: leader_cx.cx.now,
             text,
         };
-        if let Err(refusal) = leader_cx.confirm_query(question) {
-            self.queries.respond(&mut self.cx, inquirer, Err(refusal));
+        if let Err(reason) = leader_cx.confirm_query(question) {
+            self.queries.respond(&mut self.cx, inquirer, Err(reason));
         }
     }
 }

@@ -39,8 +39,15 @@ impl ReadLeases {
         if lease.until <= now || self.valid.iter().any(|known| known.implies(lease)) {
             return;
         }
+
         self.valid.retain(|known| !lease.implies(*known));
         let place = self.valid.partition_point(|known| known.prefix < lease.prefix);
+        if let Some(next) = self.valid.get(place) {
+            assert!(
+                lease.until < next.until,
+                "{lease:?} precedes {next:?}, but does not expire first"
+            );
+        }
         self.valid.insert(place, lease);
     }
 
@@ -78,18 +85,19 @@ pub(crate) struct LeasePrefix {
 
 impl LeasePrefix {
     /// Returns the prefix for the next read lease. While writes are being coalesced, it also returns a lower prefix,
-    /// whose lease the caller must extend until the last granted lease expires. Slots up to `shown` may already be
+    /// whose lease the caller must extend until the last granted lease expires. Slots up to `visible` may already be
     /// applied.
     pub(crate) fn next(
         &mut self,
-        shown: Slot,
+        visible: Slot,
         proposed: Slot,
-        gather: CoalesceMode,
+        coalesce: CoalesceMode,
         now: Time,
     ) -> (Slot, Option<Slot>) {
-        let holds =
-            |(slot, since): (Slot, Time), span| now < since + span && (slot >= shown || mutated(Mutant::LevelOutlived));
-        match (self.current, self.previous, gather) {
+        let holds = |(slot, since): (Slot, Time), span| {
+            now < since + span && (slot >= visible || mutated(Mutant::LevelOutlived))
+        };
+        match (self.current, self.previous, coalesce) {
             (Some((slot, _)), ..) if slot == proposed => (slot, None),
             (Some(current), _, CoalesceMode::Hold(span)) if holds(current, span) => (current.0, None),
             (_, Some(previous), CoalesceMode::Join(span)) if holds(previous, span) => {
@@ -121,11 +129,11 @@ impl RoundTripEstimate {
         arrived: Time,
         interval: Duration,
     ) -> RoundTripEstimate {
-        let most = |before: RoundTripEstimate| {
+        let limit = |before: RoundTripEstimate| {
             before.round_trip + arrived.since(before.arrived).min(interval) / ROUND_TRIP_RISE_DIVISOR
         };
         RoundTripEstimate {
-            round_trip: arrived.since(sent).min(before.map_or(Duration::MAX, most)),
+            round_trip: arrived.since(sent).min(before.map_or(Duration::MAX, limit)),
             arrived,
         }
     }

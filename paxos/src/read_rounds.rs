@@ -85,8 +85,8 @@ impl ReadRounds {
     pub(crate) fn take_expired(&mut self, now: Time) -> Vec<PendingRead> {
         let mut expired = Vec::new();
         let open = self.open.iter_mut().flat_map(|round| &mut round.waiters);
-        for asker in open.chain(&mut self.waiting) {
-            if let RoundWaiter::Own(reads) = asker {
+        for waiter in open.chain(&mut self.waiting) {
+            if let RoundWaiter::Own(reads) = waiter {
                 expired.extend(reads.extract_if(.., |read| read.is_expired(now)));
             }
         }
@@ -122,8 +122,11 @@ impl Context {
 impl LeaderState {
     /// D1, D2, D5: returns the prefix that a read must see, if the leader holds a lease.
     fn leased_prefix(&self, cx: &Context) -> Option<Slot> {
-        let holds = self.knows_horizon() && self.holds_lease(cx, cx.now);
-        holds.then(|| cx.log.chosen().max(self.max_visible()))
+        // A lease excludes later leaders only. What earlier leaders have chosen is bounded by the horizon.
+        if !self.knows_horizon() || !self.holds_lease(cx, cx.now) {
+            return None;
+        }
+        Some(cx.log.chosen().max(self.max_visible()))
     }
 
     /// D17: answers the requests whose endorsements complete a quorum before their round does.
@@ -131,6 +134,7 @@ impl LeaderState {
         if !self.endorsements.take_needs_check() {
             return;
         }
+
         // A process's later requests have no more confirmations than its earlier ones, so they need no check.
         let mut unconfirmed: Vec<(MemberId, u64)> = Vec::new();
         for round in &mut self.rounds.open {
@@ -154,14 +158,15 @@ impl LeaderState {
     }
 
     /// Queues a peer's reads, or a query, for the next round.
-    fn await_round(&mut self, cx: &Context, asker: RoundWaiter) -> Result<(), RejectionReason> {
+    fn await_round(&mut self, cx: &Context, waiter: RoundWaiter) -> Result<(), RejectionReason> {
         if !self.is_healthy() {
             return Err(RejectionReason::NoQuorum);
         }
         if self.rounds.waiting.len() >= cx.options.max_queued {
             return Err(RejectionReason::Overloaded);
         }
-        self.rounds.waiting.push(asker);
+
+        self.rounds.waiting.push(waiter);
         Ok(())
     }
 }
@@ -179,9 +184,15 @@ impl LeaderContext<'_> {
         if !self.reads.has_waiting() {
             return;
         }
+
         let prefix = self.leading.leased_prefix(self.cx);
-        let source = prefix.map_or(ReadSource::Leader, |_| ReadSource::Itself);
+        let source = if prefix.is_some() {
+            ReadSource::Itself
+        } else {
+            ReadSource::Leader
+        };
         let own = self.reads.take_waiting(self.cx, source);
+
         if mutated(Mutant::ReadUnconfirmed) {
             self.reads.ready(self.cx, self.cx.log.chosen(), own);
         } else if let Some(prefix) = prefix {
@@ -193,31 +204,46 @@ impl LeaderContext<'_> {
         }
     }
 
-    /// D1: starts a confirmation round for the waiting reads. The round must start after the reads have arrived.
+    /// D1: starts a confirmation round for the waiting reads. The round must start after the reads have arrived: since
+    /// an earlier round, another leader may have been elected and have acknowledged a write.
     fn open_round(&mut self) {
+        // D2: without the horizon, the round's prefix could miss a write that an earlier leader has acknowledged.
         if !self.leading.knows_horizon() && !mutated(Mutant::HorizonIgnored) {
             return;
         }
-        let (now, interval, chosen) = (self.cx.now, self.cx.options.batch_interval, self.cx.log.chosen());
+
+        let now = self.cx.now;
+        let interval = self.cx.options.batch_interval;
+        let chosen = self.cx.log.chosen();
         let epoch = self.cx.configurations.of(chosen.next()).epoch();
         if self.leading.rounds.waiting.is_empty() || now < self.leading.rounds.deadline(interval) {
             return;
         }
-        let requesters = core::mem::take(&mut self.leading.rounds.waiting);
+
+        let waiters = core::mem::take(&mut self.leading.rounds.waiting);
         // D2: reads must wait for the slots that phase 1 recovered, and for those that a witness may know to be chosen
         // (C5).
         let mut prefix = chosen.max(self.leading.max_visible());
         wrong!(HorizonIgnored => prefix = chosen);
+
         self.leading.rounds.last = Some(now);
         let mut number = self.leading.heartbeat.round() + 1;
         let early = self.leading.heartbeat.round() > 0 && mutated(Mutant::RoundBeforeRead);
         wrong!(RoundBeforeRead if early => number = self.leading.heartbeat.round());
+        if let Some(last) = self.leading.rounds.open.back() {
+            assert!(
+                last.number <= number,
+                "D1: round {number} opens after round {}",
+                last.number
+            );
+        }
         self.leading.rounds.open.push_back(ReadRound {
             number,
             prefix,
             epoch,
-            waiters: requesters,
+            waiters,
         });
+
         if early {
             return self.confirm_rounds();
         }
@@ -234,17 +260,19 @@ impl LeaderContext<'_> {
             ..
         } = &mut *self.leading;
         endorsements.request_check();
+
         let is_confirmed = |round: &&ReadRound| {
             self.cx
                 .is_confirmed(followers, round.number, || endorsements.counted_by_mutant())
         };
         let done = rounds.open.iter().take_while(is_confirmed).count();
         let mut done: Vec<ReadRound> = rounds.open.drain(..done).collect();
-        let overtaken = done.extract_if(.., |round| round.is_outlived(self.cx));
-        rounds.waiting.extend(overtaken.flat_map(|round| round.waiters));
+        let outdated = done.extract_if(.., |round| round.is_outlived(self.cx));
+        rounds.waiting.extend(outdated.flat_map(|round| round.waiters));
+
         for ReadRound { prefix, waiters, .. } in done {
-            for asker in waiters {
-                match asker {
+            for waiter in waiters {
+                match waiter {
                     RoundWaiter::Own(reads) => self.reads.ready(self.cx, prefix, reads),
                     RoundWaiter::Peer { peer, boot, batch } => self.cx.answer_peer(peer, boot, batch, Ok(prefix)),
                     RoundWaiter::Question(question) => self.queries.confirm(self.cx, prefix, question),
@@ -267,8 +295,8 @@ impl LeaderContext<'_> {
     /// E3: rejects all reads and queries that wait for a round, both local ones and those of peers.
     pub(crate) fn reject_waiting_reads(&mut self, reason: RejectionReason) {
         let rounds = core::mem::take(&mut self.leading.rounds);
-        for asker in rounds.into_waiters() {
-            match asker {
+        for waiter in rounds.into_waiters() {
+            match waiter {
                 RoundWaiter::Own(reads) => self.reads.reject_reads(self.cx, reads, reason),
                 RoundWaiter::Peer { peer, boot, batch } => self.cx.answer_peer(peer, boot, batch, Err(reason)),
                 RoundWaiter::Question(question) => self.queries.respond(self.cx, question.inquirer, Err(reason)),
@@ -283,19 +311,20 @@ impl Replica {
         let Some(leading) = self.role.leading_mut() else {
             return self.cx.answer_peer(peer, boot, batch, Err(RejectionReason::NotLeader));
         };
+
         leading.far_clients.record_read(&self.cx, peer);
         if let Some(prefix) = leading.leased_prefix(&self.cx) {
             self.cx.answer_peer(peer, boot, batch, Ok(prefix));
-        } else if let Err(refusal) = leading.await_round(&self.cx, RoundWaiter::Peer { peer, boot, batch }) {
-            self.cx.answer_peer(peer, boot, batch, Err(refusal));
+        } else if let Err(reason) = leading.await_round(&self.cx, RoundWaiter::Peer { peer, boot, batch }) {
+            self.cx.answer_peer(peer, boot, batch, Err(reason));
         }
     }
 
     /// At the end of a leadership term, releases the unconfirmed reads so that they are retried at the next leader.
     /// Retrying a read is harmless.
     pub(crate) fn abort_rounds(&mut self, rounds: ReadRounds) {
-        for asker in rounds.into_waiters() {
-            match asker {
+        for waiter in rounds.into_waiters() {
+            match waiter {
                 RoundWaiter::Own(reads) => self.reads.retry(reads),
                 RoundWaiter::Peer { peer, boot, batch } => {
                     self.cx.answer_peer(peer, boot, batch, Err(RejectionReason::NotLeader))

@@ -78,6 +78,13 @@ impl ReadTracker {
 
     /// Removes and returns the waiting reads, which `by` is going to confirm.
     pub(crate) fn take_waiting(&mut self, cx: &mut Context, by: ReadSource) -> Vec<PendingRead> {
+        assert!(
+            self.waiting.len() <= self.pending,
+            "{} reads wait, but only {} are unanswered",
+            self.waiting.len(),
+            self.pending
+        );
+
         if cx.write_within.is_some() {
             let reads = self.waiting.len();
             cx.event(Event::ReadsTaken { reads, by });
@@ -89,8 +96,15 @@ impl ReadTracker {
     /// lease (D14).
     fn close_batch(&mut self, cx: &mut Context, ballot: Ballot, leased: Option<Slot>) -> u64 {
         self.batches += 1;
-        let (batch, sent) = (self.batches, cx.now);
-        let reads = self.take_waiting(cx, leased.map_or(ReadSource::Leader, |_| ReadSource::ItselfLater));
+        let batch = self.batches;
+        let sent = cx.now;
+
+        let source = if leased.is_some() {
+            ReadSource::ItselfLater
+        } else {
+            ReadSource::Leader
+        };
+        let reads = self.take_waiting(cx, source);
         self.asked.insert(batch, ReadBatch { ballot, sent, reads });
         self.leased.extend(leased.map(|prefix| (prefix, batch)));
         batch
@@ -98,6 +112,8 @@ impl ReadTracker {
 
     pub(crate) fn on_read_index_reply(&mut self, cx: &mut Context, reply: message::ReadIndexReply) {
         let message::ReadIndexReply { boot, batch, result } = reply;
+        // X4: every process numbers its requests from 1. A reply to an earlier process may have been confirmed before
+        // these reads arrived, so its prefix may be too low.
         if boot != cx.options.boot {
             return;
         }
@@ -106,16 +122,16 @@ impl ReadTracker {
             // later.
             return;
         }
+
         let Some(ReadBatch { reads, .. }) = self.asked.remove(&batch) else {
             return;
         };
         match result {
-            Ok(prefix) => {
-                let mut prefix = prefix;
+            Ok(mut prefix) => {
                 wrong!(PrefixNotAwaited => prefix = Slot::ZERO);
                 self.ready(cx, prefix, reads);
             }
-            Err(refusal) => self.reject_reads(cx, reads, refusal),
+            Err(reason) => self.reject_reads(cx, reads, reason),
         }
     }
 
@@ -125,18 +141,23 @@ impl ReadTracker {
             // E5: this node cannot store the missing slots, so the clients must use another node.
             return self.reject_reads(cx, reads, RejectionReason::NoSpace);
         }
+
         self.ready.entry(prefix).or_default().extend(reads);
         self.answer_ready_reads(cx);
     }
 
     pub(crate) fn answer_ready_reads(&mut self, cx: &mut Context) {
         let applied = cx.log.applied();
-        while let Some(&(prefix, batch)) = self.leased.first().filter(|(prefix, _)| *prefix <= applied) {
+        while let Some(&(prefix, batch)) = self.leased.first()
+            && prefix <= applied
+        {
             self.leased.pop_first();
             if let Some(ReadBatch { reads, .. }) = self.asked.remove(&batch) {
                 self.ready.entry(prefix).or_default().extend(reads);
             }
         }
+
+        // D6: a slot that is chosen but not applied may hold an acknowledged write that the state does not show yet.
         while let Some(entry) = self.ready.first_entry() {
             if *entry.key() > applied && !(*entry.key() <= cx.log.chosen() && mutated(Mutant::ReadBeforeApplied)) {
                 return;
@@ -158,17 +179,19 @@ impl ReadTracker {
     /// Rejects the reads whose deadline has passed, except those that wait for a confirmation round at this node.
     fn expire(&mut self, cx: &mut Context, reason: RejectionReason) {
         let now = cx.now;
-        let late = |read: &mut PendingRead| read.is_expired(now);
-        let mut expired: Vec<PendingRead> = self.waiting.extract_if(.., late).collect();
+        let is_expired = |read: &mut PendingRead| read.is_expired(now);
+        let mut expired: Vec<PendingRead> = self.waiting.extract_if(.., is_expired).collect();
         for reads in self.ready.values_mut() {
-            expired.extend(reads.extract_if(.., late));
+            expired.extend(reads.extract_if(.., is_expired));
         }
         self.ready.retain(|_, reads| !reads.is_empty());
+
         for asked in self.asked.values_mut() {
-            expired.extend(asked.reads.extract_if(.., late));
+            expired.extend(asked.reads.extract_if(.., is_expired));
         }
         self.asked.retain(|_, asked| !asked.reads.is_empty());
         self.leased.retain(|(_, batch)| self.asked.contains_key(batch));
+
         self.reject_reads(cx, expired, reason);
     }
 }
@@ -181,6 +204,7 @@ impl Replica {
                 .output(Output::Answer(id, Outcome::Refused(RejectionReason::Overloaded)));
             return;
         }
+
         self.reads.pending += 1;
         self.reads.waiting.push(PendingRead { id, deadline });
         self.proposals.schedule_expiry_check(&self.cx);
@@ -198,7 +222,8 @@ impl Replica {
 
     /// Serves the waiting reads under this node's read lease (D14), or sends them to the leader.
     fn dispatch_follower_reads(&mut self) {
-        let (leased, applied) = (self.read_leases.held(self.cx.now), self.cx.log.applied());
+        let leased = self.read_leases.held(self.cx.now);
+        let applied = self.cx.log.applied();
         if leased.is_some_and(|prefix| prefix <= applied || mutated(Mutant::BorrowedUnapplied)) {
             let reads = self.reads.take_waiting(&mut self.cx, ReadSource::Itself);
             self.reads.ready(&mut self.cx, applied, reads);
@@ -215,6 +240,7 @@ impl Replica {
             self.cx
                 .send(leader, Message::ReadIndex(message::ReadIndex { boot, batch }));
         }
+
         if let Some(&last) = batches.last() {
             self.request_endorsements(leader, last);
         }
@@ -246,17 +272,21 @@ impl Replica {
             }
             return;
         }
+
         let Some((ballot, leader)) = self.election.leader() else {
             return;
         };
+
         let now = self.cx.now;
-        let mut again = Vec::new();
+        let mut due = Vec::new();
         for (batch, asked) in &mut self.reads.asked {
             if asked.ballot != ballot || now.since(asked.sent) >= timeout {
-                (asked.ballot, asked.sent) = (ballot, now);
-                again.push(*batch);
+                asked.ballot = ballot;
+                asked.sent = now;
+                due.push(*batch);
             }
         }
-        self.send_read_index(leader, &again);
+
+        self.send_read_index(leader, &due);
     }
 }

@@ -30,6 +30,7 @@ impl Freshness {
     pub(crate) fn record(&mut self, cx: &Context, prefix: Slot, at: Time, age: Duration) {
         let mut as_of = i128::from(at.0).saturating_sub_unsigned(age.as_nanos());
         wrong!(StalenessCapped if as_of < 0 => as_of = 0);
+
         if prefix <= cx.log.applied() {
             self.as_of = self.as_of.max(Some(as_of));
         } else if self.pending.is_none() {
@@ -45,7 +46,10 @@ impl Freshness {
             .heard
             .filter(|heard| heard.boot == cx.options.boot)
             .map(|heard| heard.at);
-        if let (Some(echoed), Some(confirmed)) = (self.echoed, timing.confirmed) {
+
+        if let Some(echoed) = self.echoed
+            && let Some(confirmed) = timing.confirmed
+        {
             wrong!(FreshFromArrival => return self.record(cx, prefix, cx.now, Duration::ZERO));
             // The heartbeat was sent after this node's response had arrived, so no earlier than `echoed`.
             self.record(cx, prefix, echoed, confirmed);
@@ -71,6 +75,7 @@ impl Replica {
     #[must_use]
     pub fn staleness(&self, at: Time) -> Option<Duration> {
         let measured = u128::try_from(i128::from(at.0) - self.freshness.as_of?).unwrap_or(0);
+
         // The leader's clock has measured one part of the age, and this node's clock the rest. Both may be slow by ρ.
         let mut drift_ppm = self.cx.options.lease.unwrap_or(self.cx.options.lending.lease).drift_ppm;
         wrong!(StalenessWithoutDrift => drift_ppm = 0);
