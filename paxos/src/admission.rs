@@ -34,14 +34,14 @@ impl Watermarks {
     pub(crate) fn find_returning_member(&self, cx: &Context, next: &Configuration) -> Option<NodeId> {
         let members = next.members().iter().map(MemberId::of);
         let mut new = members.filter(|member| !cx.configurations.knows_newest(*member));
-        let find_returning_member =
-            new.find(|member| self.may_have_left(cx, *member) && !mutated(Mutant::MemberReturns));
-        find_returning_member.map(|member| member.node)
+        let returning = new.find(|member| self.may_have_left(cx, *member) && !mutated(Mutant::MemberReturns));
+        returning.map(|member| member.node)
     }
 
     fn may_have_left(&self, cx: &Context, member: MemberId) -> bool {
         let genesis = &cx.options.genesis;
         let changed = cx.configurations.newest().epoch() > genesis.epoch();
+
         // L12, X4: incarnations with the same tag would use the same ballots and process numbers.
         let replaced = cx.configurations.newest().member(member.node);
         let shares_tag = replaced.is_some_and(|replaced| tag(replaced.incarnation) == tag(member.incarnation));

@@ -120,20 +120,23 @@ impl Replica {
             self.catch_up = CatchUp::default();
             return;
         }
-        let awaited = self.may_be_in_flight();
-        let asks = self.catch_up.due.is_some() && (awaited || !self.catch_up.maybe_in_flight);
-        if asks || self.snapshots.awaits_snapshot() {
+
+        let maybe_in_flight = self.may_be_in_flight();
+        let is_scheduled = self.catch_up.due.is_some() && (maybe_in_flight || !self.catch_up.maybe_in_flight);
+        if is_scheduled || self.snapshots.awaits_snapshot() {
             return;
         }
-        let far = self.cx.log.known() > self.cx.log.chosen().plus(self.cx.configurations.alpha());
+
+        let is_far_behind = self.cx.log.known() > self.cx.log.chosen().plus(self.cx.configurations.alpha());
         let wait = match self.role {
-            _ if awaited => self.cx.effective_timeout(),
+            _ if maybe_in_flight => self.cx.effective_timeout(),
             Role::Candidate(_) => Duration::ZERO,
-            _ if far => Duration::ZERO,
+            _ if is_far_behind => Duration::ZERO,
             _ => self.cx.response_timeout() / 4,
         };
+
         self.catch_up.due = Some(self.cx.now + wait);
-        self.catch_up.maybe_in_flight = awaited;
+        self.catch_up.maybe_in_flight = maybe_in_flight;
         self.catch_up.since = self.cx.log.chosen();
     }
 
@@ -152,15 +155,17 @@ impl Replica {
         if self.cx.now < self.catch_up.catch_up_deadline(&self.cx) || self.cx.log.chosen() >= self.cx.log.known() {
             return;
         }
-        let grows = self.cx.log.chosen() > self.catch_up.since;
-        let awaited = core::mem::take(&mut self.catch_up.maybe_in_flight) || self.may_be_in_flight();
-        if awaited && grows {
+
+        let has_grown = self.cx.log.chosen() > self.catch_up.since;
+        let maybe_in_flight = core::mem::take(&mut self.catch_up.maybe_in_flight) || self.may_be_in_flight();
+        if maybe_in_flight && has_grown {
             // The slots are arriving, although slowly.
             return self.wait_for_in_flight();
         }
+
         if let Some(asked) = self.catch_up.asked.take() {
             self.catch_up.halvings = (self.catch_up.halvings + 2).min(MAX_HALVINGS);
-            if !grows {
+            if !has_grown {
                 self.catch_up.tried.push(asked);
                 self.catch_up.preferred_peer = None;
             }
@@ -187,6 +192,7 @@ impl Replica {
                 sources.push(peer);
             }
         }
+
         let all = sources.clone();
         wrong!(ReplacedSourceSkipped => sources.retain(|peer| !is_replaced(*peer, &all)));
         sources.sort_by_key(|peer| is_replaced(*peer, &all));
@@ -197,20 +203,22 @@ impl Replica {
         if self.cx.log.chosen() > self.catch_up.since {
             self.catch_up.reset_attempts();
         }
+
         let sources = self.sources();
         let mut peers = sources.clone();
-        let server = self.catch_up.preferred_peer;
+        let preferred = self.catch_up.preferred_peer;
         peers.sort_by_key(|peer| {
             let is_lost = self.election.is_lost_leader(&self.cx, peer.node) || is_replaced(*peer, &sources);
-            (Some(*peer) != server, is_lost, self.cx.round_trip(peer.node))
+            (Some(*peer) != preferred, is_lost, self.cx.round_trip(peer.node))
         });
+
         let untried = |tried: &[MemberId]| peers.iter().copied().find(|peer| !tried.contains(peer));
         let mut next = untried(&self.catch_up.tried);
         if next.is_none() {
             if self.catch_up.needs_snapshot(&peers) {
                 let trimmed = core::mem::take(&mut self.catch_up).trimmed;
-                let nearest = trimmed.iter().map(|(_, trimmed)| *trimmed).min().unwrap_or_default();
-                self.cx.event(Event::OutOfReach { trimmed: nearest });
+                let lowest = trimmed.iter().map(|(_, trimmed)| *trimmed).min().unwrap_or_default();
+                self.cx.event(Event::OutOfReach { trimmed: lowest });
                 let peers: Vec<MemberId> = trimmed.into_iter().map(|(peer, _)| peer).collect();
                 return self.snapshots.request_snapshot(&mut self.cx, &peers);
             }
@@ -219,6 +227,7 @@ impl Replica {
             self.catch_up.tried = self.catch_up.trimmed.iter().map(|(peer, _)| *peer).collect();
             next = untried(&self.catch_up.tried);
         }
+
         let Some(peer) = next.or(peers.first().copied()) else {
             // The only remaining member chooses the slots again, as the leader.
             self.catch_up.due = Some(self.cx.now + self.cx.effective_timeout());
@@ -229,7 +238,8 @@ impl Replica {
             self.catch_up.due = Some(self.cx.now);
             return;
         }
-        let timeout = if self.catch_up.second_pass || server == Some(peer) {
+
+        let timeout = if self.catch_up.second_pass || preferred == Some(peer) {
             // Allow more time: reading a large page from disk can be slow, and the alternative, a snapshot, is slower
             // still.
             self.cx.effective_timeout() * 2
@@ -239,6 +249,7 @@ impl Replica {
         } else {
             self.cx.effective_timeout()
         };
+
         self.catch_up.due = Some(self.cx.now + timeout);
         self.catch_up.asked = Some(peer);
         self.catch_up.since = self.cx.log.chosen();
@@ -250,13 +261,12 @@ impl Replica {
         if self.watermarks.are_awaited(&self.cx) {
             return self.probe(alloc::vec![peer]);
         }
+
         let from = self.cx.log.chosen().next();
-        let to = self
-            .cx
-            .log
-            .known()
-            .min(self.cx.log.chosen().plus(MAX_FETCH_SLOTS >> self.catch_up.halvings));
+        let limit = self.cx.log.chosen().plus(MAX_FETCH_SLOTS >> self.catch_up.halvings);
+        let to = self.cx.log.known().min(limit);
         let request = Message::Fetch(message::Fetch { from, to });
+
         if !self.cx.is_new_and_empty() {
             self.cx.send(peer, request);
         } else if self.cx.has_space() {
@@ -270,25 +280,34 @@ impl Replica {
 
     /// Merges the watermarks that a peer has forwarded, and sends a request that was waiting for them (A13).
     pub(crate) fn on_watermarks(&mut self, watermarks: Vec<(MemberId, DiskWatermark)>) {
-        let waiting = self.catch_up.asked.filter(|_| self.watermarks.are_awaited(&self.cx));
+        let was_waiting = self.catch_up.asked.is_some() && self.watermarks.are_awaited(&self.cx);
         self.watermarks.merge_all(&self.cx, watermarks);
-        if let Some(peer) = waiting.filter(|_| !self.watermarks.are_awaited(&self.cx)) {
+
+        if let Some(peer) = self.catch_up.asked
+            && was_waiting
+            && !self.watermarks.are_awaited(&self.cx)
+        {
             self.send_fetch(peer);
         }
     }
 
     /// Serves chosen slots to a peer that is catching up.
     pub(crate) fn on_fetch(&mut self, peer: MemberId, from: Slot, to: Slot) {
-        let (chosen, trimmed) = (self.cx.log.chosen(), self.cx.log.trimmed());
+        let chosen = self.cx.log.chosen();
+        let trimmed = self.cx.log.trimmed();
         if from <= trimmed {
+            // C3: without this response, the peer could not tell that it needs a snapshot.
             wrong!(TrimmedUntold => return);
             self.cx.send(peer, Message::Trimmed(message::Trimmed { trimmed }));
             return;
         }
+
+        // C1: the peer takes every served value as chosen, so votes above the chosen prefix must not be served.
         let mut chosen = chosen;
         wrong!(VotesServed => chosen = self.cx.voted_up_to(chosen, to));
         let to = to.min(chosen).min(from.plus(MAX_FETCH_SLOTS - 1));
         self.trimming.record_fetch(&self.cx, peer, from, to == chosen);
+
         let evicted = self.cx.log.evicted();
         if from <= to && from <= evicted {
             // For evicted slots, the journal holds the chosen values. For later slots it may lag behind memory, and
@@ -301,6 +320,7 @@ impl Replica {
             });
             return;
         }
+
         let mut values = Vec::new();
         let mut bytes = 0;
         let mut slot = from;
@@ -318,6 +338,7 @@ impl Replica {
             values.push(value.clone());
             slot = slot.next();
         }
+
         self.cx
             .send(peer, Message::Chosen(message::Chosen { from, values, chosen }));
     }
@@ -335,6 +356,7 @@ impl Replica {
             values,
             chosen,
         } = served;
+
         self.cx.log.raise_known(chosen);
         if self.cx.is_paused() {
             // The peer has the slots, so it must not count as unresponsive, which would lead to a snapshot (C3).
@@ -344,23 +366,27 @@ impl Replica {
             // E5, E6: learned values must be written to the journal, which is not possible now.
             return;
         }
+
         let before = self.cx.log.chosen();
-        let ahead = before.plus(MAX_FETCH_SLOTS);
+        let limit = before.plus(MAX_FETCH_SLOTS);
         let mut records = Vec::new();
         let mut slot = first;
         for value in values {
-            if slot > self.cx.log.chosen() && slot <= ahead {
+            if slot > self.cx.log.chosen() && slot <= limit {
                 self.learn(slot, value, &mut records);
             }
             slot = slot.next();
         }
+
         if !records.is_empty() {
             self.write(records, Vec::new());
         }
         self.advance_chosen();
+
         if self.cx.log.chosen() > before && !self.catch_up.tried.is_empty() {
             self.catch_up.preferred_peer = Some(from);
         }
+
         if self.catch_up.asked == Some(from) {
             self.catch_up.asked = None;
             self.catch_up.halvings = self.catch_up.halvings.saturating_sub(1);
@@ -369,6 +395,7 @@ impl Replica {
             } else {
                 self.catch_up.tried.push(from);
             }
+
             if self.cx.log.chosen() >= self.cx.log.known() {
                 return;
             }
@@ -383,7 +410,9 @@ impl Replica {
     /// N1: repeats the outstanding request to `peer`, because it or its response may have been lost. The request
     /// keeps its deadline, so that repeated losses do not keep the node from trying another peer.
     pub(crate) fn resend_fetch(&mut self, peer: NodeId) {
-        if let Some(asked) = self.catch_up.asked.filter(|asked| asked.node == peer) {
+        if let Some(asked) = self.catch_up.asked
+            && asked.node == peer
+        {
             self.send_fetch(asked);
         }
     }
@@ -405,6 +434,7 @@ impl Replica {
             }
             _ => {}
         }
+
         self.cx
             .log
             .put(slot, JournalEntry::Learned(value.clone()), self.cx.next_write());
@@ -422,6 +452,7 @@ impl Replica {
             self.fetch();
             return;
         }
+
         // This is a late response to a request that timed out. Put the peer at the end of the list, so that faster
         // peers are asked for a snapshot first.
         let catch_up = &mut self.catch_up;

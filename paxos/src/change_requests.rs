@@ -93,6 +93,7 @@ impl ProposalTracker {
             if queued.change.id.origin != cx.me().node {
                 continue;
             }
+
             let number = self.forwards.next_number();
             self.outstanding.track_change(cx, ballot, Some(number), &queued);
             cx.send_change(leader, ballot, number, queued);
@@ -124,6 +125,7 @@ impl ProposalTracker {
             self.forget_outstanding(sequence);
             return cx.output(Output::Answer(RequestId(sequence), Outcome::Refused(reason)));
         }
+
         let peers = cx.peers();
         for peer in peers.into_iter().filter(|peer| peer.node == origin) {
             cx.send_forward_refused(peer, ballot, boot, reason, [sequence].into());
@@ -140,7 +142,7 @@ impl Replica {
         waivers: RiskWaivers,
         deadline: Time,
     ) {
-        let refusal = if !self.cx.has_space() {
+        let rejection = if !self.cx.has_space() {
             Some(RejectionReason::NoSpace)
         } else if self.role.is_leader_without_quorum() {
             Some(RejectionReason::NoQuorum)
@@ -149,9 +151,10 @@ impl Replica {
         } else {
             None
         };
-        if let Some(refusal) = refusal {
-            return self.cx.output(Output::Answer(id, Outcome::Refused(refusal)));
+        if let Some(rejection) = rejection {
+            return self.cx.output(Output::Answer(id, Outcome::Refused(rejection)));
         }
+
         let id = self.cx.command_id(id.0);
         self.proposals.changes.0.push_back(QueuedChange {
             change: ConfigChange { id, configuration },
@@ -169,12 +172,14 @@ impl Replica {
             change,
             waivers,
         } = forward;
+
         if change.id.origin != from.node || !self.claim_forward(from.node, change.id.boot, ballot, number) {
             return;
         }
         if self.proposals.withdrawals.contains(change.id) {
             return;
         }
+
         let full = self.proposals.changes.is_full();
         if let Some(reason) = self.forward_rejection(ballot, full) {
             let sequences = [change.id.sequence].into();
@@ -182,6 +187,7 @@ impl Replica {
                 .cx
                 .send_forward_refused(from, ballot, change.id.boot, reason, sequences);
         }
+
         let deadline = self.cx.now + FORWARDED_TIMEOUT;
         self.proposals.changes.0.push_back(QueuedChange {
             change,

@@ -41,13 +41,13 @@ impl Configurations {
     /// inconsistent.
     #[must_use]
     pub fn from_entries(entries: Vec<(Slot, Configuration)>) -> Option<Configurations> {
-        let follow = |pair: &[(Slot, Configuration)]| {
+        let is_consecutive = |pair: &[(Slot, Configuration)]| {
             pair[0].0 < pair[1].0
                 && pair[1].1.epoch().0 == pair[0].1.epoch().0 + 1
                 && pair[1].1.alpha() == pair[0].1.alpha()
         };
-        let sound = (1..=MAX_CONFIGURATIONS).contains(&entries.len()) && entries.windows(2).all(follow);
-        sound.then_some(Configurations { from: entries })
+        let is_valid = (1..=MAX_CONFIGURATIONS).contains(&entries.len()) && entries.windows(2).all(is_consecutive);
+        is_valid.then_some(Configurations { from: entries })
     }
 
     /// Returns the configurations and the first slots that they govern, oldest first; one or two.
@@ -74,23 +74,26 @@ impl Configurations {
     pub fn validate_change(&self, slot: Slot, change: &ConfigChange) -> Result<Slot, ChangeRejection> {
         let (from, newest) = &self.from[self.from.len() - 1];
         let next = &change.configuration;
+
+        // The epoch makes a change a compare-and-swap: a repeated or concurrent one has no effect.
         if next.epoch().0 != newest.epoch().0 + 1 {
             return Err(ChangeRejection::Epoch { newest: newest.epoch() });
         }
         if *from > slot {
             return Err(ChangeRejection::Pending { from: *from });
         }
+        // With a smaller window, a leader could already have proposed in slots that the change then governs (R1).
         if next.alpha() != newest.alpha() {
             return Err(ChangeRejection::Alpha { alpha: newest.alpha() });
         }
         for member in next.members() {
-            if newest
-                .member(member.node)
-                .is_some_and(|before| before.incarnation > member.incarnation)
+            if let Some(before) = newest.member(member.node)
+                && before.incarnation > member.incarnation
             {
                 return Err(ChangeRejection::EarlierLife { node: member.node });
             }
         }
+
         Ok(slot.plus(self.alpha()))
     }
 
@@ -169,6 +172,7 @@ impl Configurations {
         let next = chosen.next();
         let mut last = Slot(u64::MAX);
         wrong!(DistantConfigurationIgnored => last = chosen.plus(self.alpha()));
+
         let first = self.from.partition_point(|(from, _)| *from <= next).max(1) - 1;
         let later = self.from[first + 1..].iter().take_while(move |(from, _)| *from <= last);
         let later = later.map(|(from, configuration)| (*from, configuration));

@@ -63,16 +63,19 @@ impl Reconfiguration {
 
     /// R6: records that the configuration of `epoch` excludes this node. Returns whether that is new.
     pub(crate) fn mark_removed(&mut self, epoch: Epoch) -> bool {
-        let news = self.may_stop < Some(epoch.0);
+        let is_new = self.may_stop < Some(epoch.0);
         self.may_stop = self.may_stop.max(Some(epoch.0));
-        news
+        is_new
     }
 
     /// A7, C4: returns the last slot that may be trimmed. The slot of a change stays until the journal has recorded its
     /// configuration. That record needs disk space, so the earlier slots must not wait for it.
     pub(crate) fn trim_limit(&self) -> Slot {
         wrong!(TrimAwaitsSpace if self.unrecorded.is_some() => return Slot::ZERO);
-        Slot(self.unrecorded.map_or(u64::MAX, |change| change.0.saturating_sub(1)))
+        match self.unrecorded {
+            Some(change) => Slot(change.0.saturating_sub(1)),
+            None => Slot(u64::MAX),
+        }
     }
 
     /// Returns whether this node may campaign: as far as it knows, it may lead in a configuration that governs an open
@@ -131,6 +134,9 @@ impl ProposableSlots {
         let is_ahead = |member: &MemberId| phase_one.reports_decided(*member, cx.log.chosen().next());
         let waits =
             mutated(Mutant::LatePromiseAwaited) && opened > Epoch(0) && phase_one.promised().iter().any(is_ahead);
+
+        // The quorums of two configurations need not intersect, so the promises of one say nothing about the votes in
+        // another.
         for (first, configuration) in cx.configurations.governing(cx.log.chosen()) {
             let epoch = configuration.epoch();
             let promised = || {
@@ -141,6 +147,7 @@ impl ProposableSlots {
             }
             opened = opened.max(epoch);
         }
+
         (Slot(u64::MAX), opened)
     }
 }
@@ -161,8 +168,8 @@ impl Context {
 
     /// R4: returns a no-op for `slot`, if a chosen change needs the slot to be filled before it takes effect.
     pub(crate) fn next_filler(&self, slot: Slot) -> Option<(Slot, Value)> {
-        let wanting = slot < self.configurations.newest_from() && !mutated(Mutant::WindowUnfilled);
-        wanting.then_some((slot, Value::Noop))
+        let is_needed = slot < self.configurations.newest_from() && !mutated(Mutant::WindowUnfilled);
+        is_needed.then_some((slot, Value::Noop))
     }
 }
 
@@ -181,11 +188,13 @@ impl LeaderState {
         if self.open_slots.are_all_open() || mutated(Mutant::NewcomersLeftAlone) {
             return asked;
         }
+
         self.open_slots.asked = cx.now;
         for (first, configuration) in cx.configurations.governing(cx.log.chosen()) {
             if configuration.epoch() <= self.open_slots.epoch {
                 continue;
             }
+
             let members = configuration.members().iter().map(MemberId::of);
             for member in members.clone() {
                 self.phase_one.discard_if_ahead(member, first);
@@ -207,14 +216,23 @@ impl LeaderState {
         if self.open_slots.are_all_open() {
             return;
         }
+
         let (last, epoch) = ProposableSlots::open_to(cx, &self.phase_one, self.open_slots.epoch);
         if epoch <= self.open_slots.epoch {
             return;
         }
+
         // This leader has proposed nothing in the slots that open now.
-        let decided = Some(cx.log.chosen()).filter(|chosen| *chosen > self.open_slots.last);
-        (self.open_slots.last, self.open_slots.epoch) = (last, epoch);
-        let horizon = self.adopt(cx, decided.unwrap_or_default());
+        let chosen = cx.log.chosen();
+        let decided = if chosen > self.open_slots.last {
+            chosen
+        } else {
+            Slot::ZERO
+        };
+        self.open_slots.last = last;
+        self.open_slots.epoch = epoch;
+
+        let horizon = self.adopt(cx, decided);
         election.set_own_horizon(self.ballot(), horizon);
         cx.event(Event::ConfigurationOpened { epoch });
     }
@@ -224,40 +242,49 @@ impl LeaderState {
     /// former must be able to lead. Otherwise nothing could be chosen after the change, so the change could not
     /// be undone.
     fn check_caught_up(&self, cx: &Context, next: &Configuration) -> Option<ChangeRejection> {
-        let (now, silence) = (cx.now, cx.effective_timeout());
+        let now = cx.now;
+        let timeout = cx.effective_timeout();
         // Require an actual response, because every member counts as recently heard at the start of a term.
-        let there = |follower: &FollowerProgress| follower.has_answered(1) && follower.silent_for(now) < silence;
-        let near = |follower: &FollowerProgress| there(follower) && follower.is_caught_up(cx);
+        let is_reachable = |follower: &FollowerProgress| follower.has_answered(1) && follower.silent_for(now) < timeout;
+        let is_caught_up = |follower: &FollowerProgress| is_reachable(follower) && follower.is_caught_up(cx);
         let followers = |fit: &dyn Fn(&FollowerProgress) -> bool| -> Vec<MemberId> {
             self.followers.matching(fit).chain([cx.me()]).collect()
         };
-        let caught_up = members(next, followers(&near)) & next.universe();
+        let caught_up = members(next, followers(&is_caught_up)) & next.universe();
+
         // Count new members as able to promise, because a node with a new disk may start only after the change.
         let new = next.members().iter().map(MemberId::of);
         let new = new.filter(|member| !cx.configurations.knows_newest(*member));
-        let mut electing = followers(&there);
+        let mut electing = followers(&is_reachable);
         if may_lead(next, cx.me()) && !cx.have_quorum(Phase::One, &electing) {
             // No other node could be elected under the current configuration either. This node stays leader, so it is
             // enough that it has the promises which it needs to propose under the new configuration.
             electing.extend(self.phase_one.promised());
         }
         let electing = members(next, electing.into_iter().chain(new)) & next.universe();
-        let short = [(Phase::Two, caught_up), (Phase::One, electing)]
+
+        let lacking = [(Phase::Two, caught_up), (Phase::One, electing)]
             .into_iter()
-            .find(|(phase, there)| !next.is_quorum(*phase, *there));
+            .find(|(phase, voters)| !next.is_quorum(*phase, *voters));
+
         // A member that may not lead yet cannot report whether it is able to.
         let is_unfit = |member: &MemberId| {
             let declines = |follower: &FollowerProgress| follower.contact.reluctance().is_none();
             may_lead(cx.configurations.newest(), *member) && self.followers.get(*member).is_some_and(declines)
         };
-        let has_leader = followers(&near)
+        let has_leader = followers(&is_caught_up)
             .iter()
             .any(|member| may_lead(next, *member) && !is_unfit(member));
         let is_leaderless = !has_leader && !mutated(Mutant::LeaderlessChangeAccepted);
-        let short = short.map(|(_, there)| there).or(is_leaderless.then_some(caught_up));
-        let short = short.filter(|_| !mutated(Mutant::BehindAccepted));
-        short.map(|there| ChangeRejection::Behind {
-            caught_up: there.len() as u8,
+
+        let available = match lacking {
+            Some((_, voters)) => voters,
+            None if is_leaderless => caught_up,
+            None => return None,
+        };
+        wrong!(BehindAccepted => return None);
+        Some(ChangeRejection::Behind {
+            caught_up: available.len() as u8,
             voters: next.universe().len() as u8,
         })
     }
@@ -271,9 +298,9 @@ impl LeaderContext<'_> {
             let (change, waivers) = self.proposals.next_queued_change(self.cx, ballot)?;
             match self.find_rejection(slot, &change, waivers) {
                 None => return Some(Value::Reconfigure(Box::new(change))),
-                Some(objection) => {
+                Some(rejection) => {
                     self.proposals
-                        .reject_change(self.cx, ballot, &change, RejectionReason::Change(objection))
+                        .reject_change(self.cx, ballot, &change, RejectionReason::Change(rejection))
                 }
             }
         }
@@ -283,12 +310,15 @@ impl LeaderContext<'_> {
     fn find_rejection(&self, slot: Slot, change: &ConfigChange, waivers: RiskWaivers) -> Option<ChangeRejection> {
         match self.cx.configurations.validate_change(slot, change) {
             Err(ChangeRejection::Pending { .. }) if mutated(Mutant::PendingIgnored) => return None,
-            Err(objection) => return Some(objection),
+            Err(rejection) => return Some(rejection),
             Ok(_) => {}
         }
+
         if let Some(node) = self.watermarks.find_returning_member(self.cx, &change.configuration) {
             return Some(ChangeRejection::EarlierLife { node });
         }
+
+        // R6: nodes keep only two configurations, so another change would drop one whose members may still be needed.
         let newest = self.cx.configurations.newest();
         if self.cx.configurations.has_unretired()
             || self.leading.is_changing()
@@ -296,10 +326,14 @@ impl LeaderContext<'_> {
         {
             return Some(ChangeRejection::Unsettled { newest: newest.epoch() });
         }
+
         let next = &change.configuration;
-        let behind = (!waivers.behind)
-            .then(|| self.leading.check_caught_up(self.cx, next))
-            .flatten();
+        let behind = if waivers.behind {
+            None
+        } else {
+            self.leading.check_caught_up(self.cx, next)
+        };
+        // R7: a risk that the current configuration already has needs no waiver, because the change does not add it.
         let single_disk_quorum =
             || single_disk_quorum(next).filter(|_| !waivers.one_disk && single_disk_quorum(newest).is_none());
         let single_zone_quorum =
@@ -314,9 +348,10 @@ impl LeaderContext<'_> {
 impl Replica {
     /// R2: handles a change chosen in `slot`, which the chosen prefix has just reached.
     pub(crate) fn on_change_chosen(&mut self, slot: Slot, change: &ConfigChange) {
-        let verdict = self.apply_change(slot, change);
+        let result = self.apply_change(slot, change);
         let epoch = change.configuration.epoch();
-        match verdict {
+
+        match result {
             Ok(from) => {
                 self.cx.event(Event::ChangeChosen { epoch, slot, from });
                 self.reconfiguration.unrecorded.get_or_insert(slot);
@@ -326,10 +361,11 @@ impl Replica {
             Err(_) if slot <= self.reconfiguration.replayed => {}
             Err(objection) => self.cx.event(Event::ChangeVoid { slot, objection }),
         }
+
         if change.id.origin == self.cx.me().node && change.id.boot == self.cx.options.boot {
-            let outcome = match verdict {
+            let outcome = match result {
                 Ok(from) => Outcome::Reconfigured { epoch, slot, from },
-                Err(objection) => Outcome::Refused(RejectionReason::Change(objection)),
+                Err(rejection) => Outcome::Refused(RejectionReason::Change(rejection)),
             };
             if self.proposals.forget_outstanding(change.id.sequence) {
                 self.cx.output(Output::Answer(RequestId(change.id.sequence), outcome));
@@ -346,8 +382,9 @@ impl Replica {
             Err(ChangeRejection::Pending { .. }) if mutated(Mutant::PendingIgnored) => {
                 slot.plus(self.cx.configurations.alpha())
             }
-            verdict => verdict?,
+            result => result?,
         };
+
         self.cx.configurations.put(from, change.configuration.clone());
         Ok(from)
     }
@@ -357,6 +394,7 @@ impl Replica {
         if self.cx.configurations.knows_newest(self.cx.me()) {
             self.reconfiguration.may_stop = None;
         }
+
         match &mut self.role {
             Role::Leader(leading) => {
                 leading.on_more_members(&self.cx);
@@ -379,19 +417,22 @@ impl Replica {
     /// Persists a new configuration, and reports when it has come into force.
     pub(crate) fn advance_reconfiguration(&mut self) {
         self.record_configurations();
+
         let newest = self.cx.configurations.newest().epoch();
-        let complete = self.cx.is_newest_in_force();
-        if complete && self.reconfiguration.in_force < newest.0 {
+        let is_in_force = self.cx.is_newest_in_force();
+        if is_in_force && self.reconfiguration.in_force < newest.0 {
             self.reconfiguration.in_force = newest.0;
             self.cx.event(Event::InForce { epoch: newest });
         }
-        let unkept = self.learner.recorded().next() < self.cx.configurations.newest_from();
-        if complete && unkept && self.cx.has_space() && self.watermarks.is_trusted(&self.cx) {
+
+        let is_unrecorded = self.learner.recorded().next() < self.cx.configurations.newest_from();
+        if is_in_force && is_unrecorded && self.cx.has_space() && self.watermarks.is_trusted(&self.cx) {
             // R6: persist that the old configuration's slots are chosen, so that this disk can recover them without a
             // peer.
             let record = self.learner.chosen_record(self.cx.log.chosen());
             self.write(record.into_iter().collect(), Vec::new());
         }
+
         self.advance_retirement();
     }
 
@@ -401,20 +442,10 @@ impl Replica {
     #[must_use]
     pub fn contacts(&self) -> Vec<Member> {
         let mut contacts: Vec<Member> = Vec::new();
-        let known = self
-            .cx
-            .configurations
-            .entries()
-            .iter()
-            .rev()
-            .map(|(_, configuration)| configuration);
-        for member in self
-            .cx
-            .join_configuration()
-            .into_iter()
-            .chain(known)
-            .flat_map(Configuration::members)
-        {
+        let known = self.cx.configurations.entries().iter().rev();
+        let known = known.map(|(_, configuration)| configuration);
+        let configurations = self.cx.join_configuration().into_iter().chain(known);
+        for member in configurations.flat_map(Configuration::members) {
             let id = MemberId::of(member);
             if contacts.iter().all(|known| MemberId::of(known) != id) {
                 contacts.push(member.clone());
@@ -426,7 +457,8 @@ impl Replica {
     /// R3: requests promises of the current ballot from the members of a configuration that is not open yet.
     pub(crate) fn request_new_promises(&mut self) {
         let Some(leading) = self.role.leading_mut() else { return };
-        let (ballot, release) = (leading.ballot(), leading.phase_one.release());
+        let ballot = leading.ballot();
+        let release = leading.phase_one.release();
         for (to, from) in leading.unpromised(&self.cx) {
             if to == self.cx.me() {
                 self.on_prepare(to, ballot, from, release);
@@ -438,14 +470,16 @@ impl Replica {
 
     /// Retransmits `Prepare`s to the members of a new configuration (R3), and `Retired` to removed members (R6).
     pub(crate) fn tick_reconfiguration(&mut self) {
-        let (now, silence) = (self.cx.now, self.cx.effective_timeout());
+        let now = self.cx.now;
+        let timeout = self.cx.effective_timeout();
         if let Role::Leader(leading) = &self.role
             // E3: each `Prepare` delays its receiver's own campaign (E2), which a leader without a quorum must not do.
             && (leading.is_healthy() || mutated(Mutant::UnhealthyLeaderPrepares))
-            && now.since(leading.open_slots.asked) >= silence
+            && now.since(leading.open_slots.asked) >= timeout
         {
             self.request_new_promises();
         }
+
         if let Some(leading) = self.role.leading_mut() {
             leading.resend_retired(&mut self.cx);
         }

@@ -19,7 +19,7 @@ use crate::context::Context;
 use crate::effect::Output;
 use crate::event::{Event, SnapshotAbortReason};
 use crate::message::{self, MemberId, SnapshotId};
-use crate::mutant::{Mutant, mutated, wrong};
+use crate::mutant::wrong;
 use crate::replica::Replica;
 use crate::time::Time;
 use crate::wire::Message;
@@ -112,9 +112,9 @@ impl SnapshotFetcher {
             wrong!(SnapshotSourcePinned => failure = failure.min(Some(0)));
             (failure, cx.round_trip(peer.node))
         });
-        let Some(peer) = peer.filter(|_| !mutated(Mutant::NoSnapshot)) else {
-            return;
-        };
+        let Some(peer) = peer else { return };
+        wrong!(NoSnapshot => return);
+
         self.transfer = Some(SnapshotTransfer {
             peer,
             snapshot: None,
@@ -144,6 +144,7 @@ impl SnapshotFetcher {
             let Some((last, payload)) = transfer.out_of_order.remove(&number) else {
                 return;
             };
+
             transfer.received += 1;
             if last {
                 transfer.length = Some(transfer.received);
@@ -166,6 +167,7 @@ impl SnapshotFetcher {
         if transfer.snapshot != Some(snapshot) || number != transfer.staged || number >= transfer.received {
             return;
         }
+
         transfer.staged += 1;
         if transfer.is_complete() {
             cx.output(Output::InstallSnapshot { slot: snapshot.slot });
@@ -178,6 +180,14 @@ impl SnapshotFetcher {
 impl SnapshotTransfer {
     /// Requests as many chunks as the window allows.
     fn send_request(&mut self, cx: &mut Context) {
+        assert!(
+            self.staged <= self.received && self.received <= self.requested,
+            "{} chunks are staged, {} received and {} requested",
+            self.staged,
+            self.received,
+            self.requested
+        );
+
         // Request only the first chunk until the snapshot's ID is known, because chunks may be reordered and only the
         // first identifies the snapshot.
         let window = if self.snapshot.is_some() {
@@ -185,18 +195,20 @@ impl SnapshotTransfer {
         } else {
             1
         };
+
         let to = self.staged + window;
         if self.length.is_some() || to <= self.requested {
             return;
         }
-        let question = Message::AskSnapshot(message::AskSnapshot {
+
+        let request = Message::AskSnapshot(message::AskSnapshot {
             least: cx.oldest_useful_snapshot(),
             snapshot: self.snapshot,
             from: self.requested,
             count: to - self.requested,
         });
         self.requested = to;
-        cx.send(self.peer, question);
+        cx.send(self.peer, request);
     }
 
     fn is_complete(&self) -> bool {
@@ -235,13 +247,14 @@ impl Context {
 impl Replica {
     /// Schedules a snapshot if the state was lost, and aborts a transfer that is no longer needed.
     pub(crate) fn advance_snapshot(&mut self) {
-        let overtaken = self.snapshots.transfer.as_ref().is_some_and(|transfer| {
+        let is_obsolete = self.snapshots.transfer.as_ref().is_some_and(|transfer| {
             let known = transfer.snapshot.map(|snapshot| snapshot.slot);
             !transfer.is_complete() && known.is_some_and(|slot| slot < self.cx.oldest_useful_snapshot())
         });
-        if overtaken {
+        if is_obsolete {
             self.abandon_snapshot(SnapshotAbortReason::Overtaken);
         }
+
         if self.cx.lacks_state() && !self.snapshots.awaits_snapshot() && self.snapshots.retry_at.is_none() {
             self.snapshots.retry_at = Some(self.cx.now);
         }
@@ -251,6 +264,7 @@ impl Replica {
         if self.cx.now < self.snapshots.snapshot_deadline(&self.cx) {
             return;
         }
+
         self.snapshots.retry_at = None;
         let Some(transfer) = &mut self.snapshots.transfer else {
             let peers = self.sources();
@@ -259,6 +273,7 @@ impl Replica {
             }
             return self.snapshots.request_snapshot(&mut self.cx, &peers);
         };
+
         if transfer.awaits_peer() {
             transfer.attempts += 1;
             if transfer.attempts >= MAX_ATTEMPTS {
@@ -271,6 +286,7 @@ impl Replica {
                 transfer.requested = transfer.received;
             }
         }
+
         self.snapshots.request_chunks(&mut self.cx);
     }
 
@@ -282,11 +298,13 @@ impl Replica {
             from,
             count,
         } = ask;
+
         if snapshot.is_none() && (self.cx.log.applied() < least || self.cx.lacks_state()) {
             self.cx
                 .send(peer, Message::SnapshotGone(message::SnapshotGone { snapshot }));
             return;
         }
+
         self.cx.output(Output::ReadSnapshot {
             peer,
             snapshot,
@@ -322,29 +340,37 @@ impl Replica {
             last,
             payload,
         } = chunk;
-        let (now, timeout, least) = (
-            self.cx.now,
-            self.cx.snapshot_timeout(),
-            self.cx.oldest_useful_snapshot(),
-        );
+
+        let now = self.cx.now;
+        let timeout = self.cx.snapshot_timeout();
+        let oldest_useful = self.cx.oldest_useful_snapshot();
         let Some(transfer) = &mut self.snapshots.transfer else {
             return;
         };
+
         // Ignore duplicates and chunks of other attempts. Only chunk 0 may set the snapshot's ID, because any other
         // chunk may belong to an earlier snapshot.
-        let known = transfer.snapshot.map_or(number == 0, |known| known == snapshot);
+        let is_same_snapshot = match transfer.snapshot {
+            Some(known) => known == snapshot,
+            None => number == 0,
+        };
         let wanted = (transfer.received..transfer.requested).contains(&number) && transfer.length.is_none();
-        if transfer.peer != from || !known || !wanted || self.cx.space.is_exhausted() {
+        if transfer.peer != from || !is_same_snapshot || !wanted || self.cx.space.is_exhausted() {
             return;
         }
+
+        // C3: an older snapshot would not bring this node forward, or would leave a gap before the first slot of its
+        // journal.
         let first = transfer.snapshot.is_none();
-        if first && snapshot.slot < least {
+        if first && snapshot.slot < oldest_useful {
             return self.abandon_snapshot(SnapshotAbortReason::Old);
         }
+
         transfer.snapshot = Some(snapshot);
         transfer.out_of_order.insert(number, (last, payload));
         transfer.attempts = 0;
         transfer.due = now + timeout;
+
         if first {
             self.cx.event(Event::SnapshotBegun {
                 peer: from.node,
@@ -374,10 +400,8 @@ impl Replica {
 
     /// E5: aborts the transfer of `snapshot`, for which the state machine has no disk space.
     pub(crate) fn on_postpone_snapshot(&mut self, snapshot: SnapshotId) {
-        if self
-            .snapshots
-            .progress()
-            .is_some_and(|(current, _)| current == snapshot)
+        if let Some((current, _)) = self.snapshots.progress()
+            && current == snapshot
         {
             self.abort_snapshot_for_space();
         }
@@ -398,12 +422,15 @@ impl Replica {
         let Some(transfer) = self.snapshots.transfer.take() else {
             return;
         };
+
         let peer = transfer.peer.node;
         self.cx.event(Event::SnapshotAbandoned { peer, reason });
+
         // A peer that is down is never tried, so a second failure also shows that all available peers have failed.
         let has_failed_before = self.snapshots.tried.contains(&transfer.peer);
         self.snapshots.tried.retain(|tried| *tried != transfer.peer);
         self.snapshots.tried.push(transfer.peer);
+
         let untried = |peer: MemberId| !self.snapshots.tried.contains(&peer);
         let mut pause = if has_failed_before {
             self.cx.effective_timeout()
@@ -417,6 +444,7 @@ impl Replica {
         if reason == SnapshotAbortReason::NoRoom {
             pause = self.cx.effective_timeout() * NO_SPACE_BACKOFF_TIMEOUTS;
         }
+
         let at = self.cx.now + pause;
         if self.cx.lacks_state() {
             self.snapshots.retry_at = Some(at);

@@ -110,6 +110,7 @@ impl LogTrimmer {
         let Some(mut rest) = self.segments.pop_front() else {
             return;
         };
+
         let mut later = core::mem::take(&mut self.segments);
         for (to, bytes) in runs {
             let slots = to.0.saturating_sub(rest.to.0 - rest.slots);
@@ -120,6 +121,7 @@ impl LogTrimmer {
                 self.segments.push_back(LogSegment { to, slots, bytes });
             }
         }
+
         self.segments.push_back(rest);
         self.segments.append(&mut later);
         if self.segments.len() > MAX_SEGMENTS {
@@ -147,6 +149,7 @@ impl LogTrimmer {
                 bytes: size,
             }),
         }
+
         if self.segments.len() > MAX_SEGMENTS {
             self.merge();
         }
@@ -157,14 +160,14 @@ impl LogTrimmer {
     fn merge(&mut self) {
         let max_bytes = self.bytes / (MAX_SEGMENTS as u64 / 4);
         let mut merged: VecDeque<LogSegment> = VecDeque::with_capacity(MAX_SEGMENTS);
-        for stretch in self.segments.drain(..) {
+        for segment in self.segments.drain(..) {
             match merged.back_mut() {
-                Some(last) if last.bytes + stretch.bytes <= max_bytes => {
-                    last.to = stretch.to;
-                    last.slots += stretch.slots;
-                    last.bytes += stretch.bytes;
+                Some(last) if last.bytes + segment.bytes <= max_bytes => {
+                    last.to = segment.to;
+                    last.slots += segment.slots;
+                    last.bytes += segment.bytes;
                 }
-                _ => merged.push_back(stretch),
+                _ => merged.push_back(segment),
             }
         }
         self.segments = merged;
@@ -181,13 +184,14 @@ impl LogTrimmer {
         let by_slots = Slot(to.0.saturating_sub(max_slots));
         let mut excess = self.bytes_to(to).saturating_sub(max_bytes);
         let mut by_bytes = Slot::ZERO;
-        for stretch in &self.segments {
+        for segment in &self.segments {
             if excess == 0 {
                 break;
             }
-            excess = excess.saturating_sub(stretch.bytes);
-            by_bytes = stretch.to.min(to);
+            excess = excess.saturating_sub(segment.bytes);
+            by_bytes = segment.to.min(to);
         }
+
         by_slots.max(by_bytes)
     }
 
@@ -196,38 +200,45 @@ impl LogTrimmer {
         if reader.until <= now {
             return Some(RetentionEndReason::Silent);
         }
+
         // Retaining more bytes than this costs more than another snapshot. The number of slots hardly matters.
-        let most = max_bytes.saturating_mul(SNAPSHOT_RETENTION_FACTOR).max(reader.bytes);
-        (self.beyond(u64::MAX, most) > reader.slot).then_some(RetentionEndReason::TooMuch)
+        let limit = max_bytes.saturating_mul(SNAPSHOT_RETENTION_FACTOR).max(reader.bytes);
+        (self.beyond(u64::MAX, limit) > reader.slot).then_some(RetentionEndReason::TooMuch)
     }
 
     /// Returns the size of the slots up to `to`. A segment that extends beyond `to` counts proportionally.
     fn bytes_to(&self, to: Slot) -> u64 {
-        let whole = self.segments.iter().take_while(|stretch| stretch.to <= to);
-        let (count, bytes) = whole.fold((0, 0), |(count, bytes), stretch| (count + 1, bytes + stretch.bytes));
-        bytes + self.segments.get(count).map_or(0, |stretch| stretch.share(to).1)
+        let whole = self.segments.iter().take_while(|segment| segment.to <= to);
+        let (count, bytes) = whole.fold((0, 0), |(count, bytes), segment| (count + 1, bytes + segment.bytes));
+        bytes + self.segments.get(count).map_or(0, |segment| segment.share(to).1)
     }
 
     /// Removes the trimmed slots up to `to` from the segments.
     fn forget(&mut self, to: Slot) {
-        while let Some(stretch) = self.segments.front_mut() {
-            if stretch.to > to {
-                let (slots, bytes) = stretch.share(to);
-                stretch.slots -= slots;
-                stretch.bytes -= bytes;
+        while let Some(segment) = self.segments.front_mut() {
+            if segment.to > to {
+                let (slots, bytes) = segment.share(to);
+                segment.slots -= slots;
+                segment.bytes -= bytes;
                 self.bytes -= bytes;
                 return;
             }
-            self.bytes -= stretch.bytes;
+            self.bytes -= segment.bytes;
             self.segments.pop_front();
         }
+
+        assert!(
+            self.bytes == 0,
+            "{} bytes are counted after the last segment, which ended by slot {to}",
+            self.bytes
+        );
     }
 
     /// Records the size of an entry that is passed to the applier, and so will eventually be trimmed.
     pub(crate) fn record_entry(&mut self, cx: &Context, slot: Slot, bytes: usize) {
         let step = cx.options.trim_step.max(1);
-        let most = cx.options.trim_bytes / SEGMENTS_PER_TRIM;
-        self.add(slot, bytes as u64, step, most);
+        let segment_bytes = cx.options.trim_bytes / SEGMENTS_PER_TRIM;
+        self.add(slot, bytes as u64, step, segment_bytes);
     }
 
     /// C4: records the prefix that every member has durably applied, as reported by the leader.
@@ -241,7 +252,9 @@ impl LogTrimmer {
         if snapshot.slot < cx.log.trimmed() || !cx.has_ample_space() {
             return;
         }
-        let (now, least) = (cx.now, cx.effective_timeout() * READER_IDLE_TIMEOUTS);
+
+        let now = cx.now;
+        let min_idle = cx.effective_timeout() * READER_IDLE_TIMEOUTS;
         let readers = &mut self.readers;
         // The peer has abandoned any other snapshot.
         readers.retain(|reader| reader.peer != peer || reader.snapshot == snapshot);
@@ -252,28 +265,31 @@ impl LogTrimmer {
                 readers.push(SnapshotReader::new(peer, snapshot, now));
                 readers.len() - 1
             });
+
         readers[at].bytes = readers[at].bytes.saturating_add(bytes as u64);
-        readers[at].renew(now, least);
+        readers[at].renew(now, min_idle);
     }
 
     /// C4: records that a peer fetches the slots from `from` on, which shows that it has the earlier ones. `all` tells
     /// whether the response reaches the end of the chosen prefix.
     pub(crate) fn record_fetch(&mut self, cx: &Context, peer: MemberId, from: Slot, all: bool) {
-        let (now, silence) = (cx.now, cx.effective_timeout());
+        let now = cx.now;
+        let timeout = cx.effective_timeout();
         if let Some(reader) = self.readers.iter_mut().find(|reader| reader.peer == peer) {
             let first_request = reader.fetching.filter(|(slot, _)| *slot >= from).unwrap_or((from, now));
             reader.fetching = Some(first_request);
             // A peer that does not receive the responses repeats its request for ever, and counts as idle.
             wrong!(StalledReaderRetained => reader.fetching = None);
-            if now.since(first_request.1) > silence * READER_IDLE_TIMEOUTS {
+            if now.since(first_request.1) > timeout * READER_IDLE_TIMEOUTS {
                 return;
             }
+
             reader.slot = reader.slot.max(Slot(from.0.saturating_sub(1)));
             reader.caught_up = all;
             if all {
-                reader.until = now + silence * CAUGHT_UP_TIMEOUTS;
+                reader.until = now + timeout * CAUGHT_UP_TIMEOUTS;
             } else {
-                reader.renew(now, silence * READER_IDLE_TIMEOUTS);
+                reader.renew(now, timeout * READER_IDLE_TIMEOUTS);
             }
         }
     }
@@ -281,18 +297,22 @@ impl LogTrimmer {
     /// C4: stops retaining the log for readers that are idle or cost more than another snapshot, and for all readers if
     /// the disk is low on space.
     fn release_readers(&mut self, cx: &mut Context) {
-        let (now, max_bytes, ample) = (cx.now, cx.options.max_log_bytes, cx.has_ample_space());
+        let now = cx.now;
+        let max_bytes = cx.options.max_log_bytes;
+        let ample = cx.has_ample_space();
+
         let mut at = 0;
         while let Some(reader) = self.readers.get(at) {
-            let why = if ample {
+            let reason = if ample {
                 self.retention_end(reader, now, max_bytes)
             } else {
                 Some(RetentionEndReason::NoRoom)
             };
-            let Some(reason) = why else {
+            let Some(reason) = reason else {
                 at += 1;
                 continue;
             };
+
             let reader = self.readers.swap_remove(at);
             if !reader.caught_up {
                 let peer = reader.peer.node;
@@ -306,28 +326,40 @@ impl LogTrimmer {
         self.release_readers(cx);
         let surplus = self.beyond(cx.options.max_log_slots, cx.options.max_log_bytes);
         let held = self.readers.iter().map(|reader| reader.slot).min();
-        held.map_or(surplus, |held| surplus.min(held))
+        match held {
+            Some(held) => surplus.min(held),
+            None => surplus,
+        }
     }
 
     /// C4: trims slots that are durable in this node's state, if no member will fetch them or the log exceeds its
     /// limits.
     pub(crate) fn trim(&mut self, cx: &mut Context, reconfiguration: &Reconfiguration) {
+        // After a crash, the slots above the state's durable prefix are applied again, so the journal must still have
+        // them.
         let trimmable = cx.trimmable();
         let mut shared = trimmable.min(self.flushed_by_all);
         wrong!(TrimmedAlone => shared = cx.log.flushed());
-        let limit = self.peer_retention_bytes;
-        let limit = limit.filter(|_| !mutated(Mutant::RetentionLimitIgnored));
-        let shared = match limit {
+
+        let limit = match self.peer_retention_bytes {
+            Some(_) if mutated(Mutant::RetentionLimitIgnored) => None,
+            limit => limit,
+        };
+        let mut shared = match limit {
             Some(max_bytes) => shared.max(self.beyond(u64::MAX, max_bytes).min(trimmable)),
             None => self.before(shared, cx.options.keep_slots, cx.options.keep_bytes),
         };
-        let shared = self.retained_after.map_or(shared, |needed| shared.min(needed));
+        if let Some(needed) = self.retained_after {
+            shared = shared.min(needed);
+        }
+
         let to = shared.max(self.surplus(cx).min(trimmable));
         let to = to.min(reconfiguration.trim_limit());
         let trimmed = cx.log.trimmed();
         if to <= trimmed {
             return;
         }
+
         let is_large = to.0 >= trimmed.0 + cx.options.trim_step || self.bytes_to(to) > cx.options.trim_bytes;
         if is_large || limit.is_some() {
             cx.log.raise_trimmed(to);
@@ -371,9 +403,9 @@ impl SnapshotReader {
         }
     }
 
-    /// Extends the reader's timeout to at least `least` from now.
-    fn renew(&mut self, now: Time, least: Duration) {
-        self.until = now + least.max(now.since(self.since) / READER_IDLE_DIVISOR);
+    /// Extends the reader's timeout to at least `min_idle` from now.
+    fn renew(&mut self, now: Time, min_idle: Duration) {
+        self.until = now + min_idle.max(now.since(self.since) / READER_IDLE_DIVISOR);
     }
 }
 

@@ -128,8 +128,8 @@ impl Watermarks {
             trust,
         } = self;
         (own, peers, dirty, persisted_at.is_some(), trust).hash(into);
-        for (write, extent) in pending {
-            (write.0.saturating_sub(persisted.0), extent).hash(into);
+        for (write, watermark) in pending {
+            (write.0.saturating_sub(persisted.0), watermark).hash(into);
         }
     }
 
@@ -140,20 +140,29 @@ impl Watermarks {
 
     /// Tracks a newly submitted write.
     pub(crate) fn on_write(&mut self, write: WriteId, records: &[Record]) {
-        let before = self.pending.back().map_or(self.own, |(_, extent)| *extent);
-        let extent = records.iter().fold(before, DiskWatermark::with);
-        if extent != before {
-            self.pending.push_back((write, extent));
+        if let Some((last, _)) = self.pending.back() {
+            assert!(
+                *last < write,
+                "A4: write {} is submitted after write {}",
+                write.0,
+                last.0
+            );
+        }
+
+        let before = self.pending.back().map_or(self.own, |(_, watermark)| *watermark);
+        let watermark = records.iter().fold(before, DiskWatermark::with);
+        if watermark != before {
+            self.pending.push_back((write, watermark));
         }
     }
 
     /// Advances the durable watermark over the writes up to `persisted`.
     pub(crate) fn on_persisted(&mut self, persisted: WriteId) {
-        while let Some((write, extent)) = self.pending.front().copied() {
+        while let Some((write, watermark)) = self.pending.front().copied() {
             if write > persisted {
                 return;
             }
-            self.own = extent;
+            self.own = watermark;
             self.pending.pop_front();
         }
     }
@@ -163,6 +172,7 @@ impl Watermarks {
         if by == cx.me() {
             return;
         }
+
         let held = match self.trust {
             DiskTrust::Unconfirmed(found) if !mutated(Mutant::JudgedLate) => found,
             DiskTrust::Unconfirmed(_) | DiskTrust::Confirmed => self.own,
@@ -171,6 +181,8 @@ impl Watermarks {
         if held.covers(remembered) || mutated(Mutant::MemoryIgnored) {
             self.trust = DiskTrust::Confirmed;
         } else {
+            // The disk may have lost promises or votes that a quorum has counted. If this node voted again, a second
+            // value could be chosen.
             self.trust = DiskTrust::Stale;
             cx.output(Output::Condemn { by, remembered, held });
         }
@@ -235,7 +247,7 @@ impl Watermarks {
             && cx.has_left(to)
             && !mutated(Mutant::RemovedForgotten)
             && !mutated(Mutant::UnknownConfirmed);
-        (!is_withheld).then(|| self.remembered(to))
+        if is_withheld { None } else { Some(self.remembered(to)) }
     }
 
     /// S3: returns whether a probe may go to this member. A member whose removal is chosen may have left already,
@@ -255,26 +267,27 @@ impl Watermarks {
 
     /// Returns all known watermarks, including this node's own.
     pub(crate) fn all_remembered(&self, cx: &Context) -> Vec<(MemberId, DiskWatermark)> {
-        let others = self.peers.iter().map(|(member, extent)| (*member, *extent));
+        let others = self.peers.iter().map(|(member, watermark)| (*member, *watermark));
         others.chain([(cx.me(), self.own)]).collect()
     }
 
     /// Merges the watermarks that another node has forwarded.
-    pub(crate) fn merge_all(&mut self, cx: &Context, extents: Vec<(MemberId, DiskWatermark)>) {
-        for (of, extent) in extents {
-            self.merge(cx, of, extent);
+    pub(crate) fn merge_all(&mut self, cx: &Context, watermarks: Vec<(MemberId, DiskWatermark)>) {
+        for (of, watermark) in watermarks {
+            self.merge(cx, of, watermark);
         }
     }
 
     /// Merges a member's watermark, reported by that member or forwarded by a peer.
-    pub(crate) fn merge(&mut self, cx: &Context, of: MemberId, extent: DiskWatermark) {
+    pub(crate) fn merge(&mut self, cx: &Context, of: MemberId, watermark: DiskWatermark) {
         if of == cx.me() || cx.is_forgotten_by_mutant(of) {
             return;
         }
-        let peers = self.peers.entry(of).or_default();
-        let merged = peers.merged(extent);
-        self.dirty |= merged != *peers;
-        *peers = merged;
+
+        let known = self.peers.entry(of).or_default();
+        let merged = known.merged(watermark);
+        self.dirty |= merged != *known;
+        *known = merged;
     }
 
     /// Returns a record of the peers' watermarks, if one is due. The record is only added to writes that have other
@@ -283,16 +296,17 @@ impl Watermarks {
         let due = self
             .persisted_at
             .is_none_or(|persisted_at| cx.now.since(persisted_at) >= PERSIST_INTERVAL);
-        (due && self.dirty).then(|| self.record(cx))
+        if due && self.dirty { Some(self.record(cx)) } else { None }
     }
 
     /// Returns a record of the peers' watermarks.
     pub(crate) fn record(&mut self, cx: &Context) -> Record {
         self.peers.retain(|member, _| !cx.is_forgotten_by_mutant(*member));
         self.prune(|member| cx.needs_watermark(member));
+
         self.dirty = false;
         self.persisted_at = Some(cx.now);
-        let peers = self.peers.iter().map(|(member, extent)| (*member, *extent));
+        let peers = self.peers.iter().map(|(member, watermark)| (*member, *watermark));
         Record::Heard(peers.collect())
     }
 
