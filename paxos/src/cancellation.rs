@@ -42,11 +42,19 @@ impl Withdrawals {
         if self.ranges.insert(first, withdraw.last).is_none() {
             self.order.push_back(first);
         }
+
         if self.order.len() > MAX_WITHDRAWALS
             && let Some(oldest) = self.order.pop_front()
         {
             self.ranges.remove(&oldest);
         }
+        assert!(
+            self.order.len() == self.ranges.len(),
+            "{} of {} withdrawals can be evicted",
+            self.order.len(),
+            self.ranges.len()
+        );
+
         self.has_new = true;
     }
 
@@ -65,7 +73,8 @@ impl Context {
     /// X7: withdraws requests, given as ascending sequence numbers with the nodes to which they were forwarded.
     pub(crate) fn send_withdrawals(&mut self, requests: &[(u64, NodeId)]) {
         for run in requests.chunk_by(|(sequence, leader), next| (sequence + 1, *leader) == *next) {
-            let ((first, leader), (last, _)) = (run[0], run[run.len() - 1]);
+            let (first, leader) = run[0];
+            let (last, _) = run[run.len() - 1];
             let boot = self.options.boot;
             for peer in self.peers().into_iter().filter(|peer| peer.node == leader) {
                 self.send(peer, Message::Withdraw(Withdraw { boot, first, last }));
@@ -83,6 +92,7 @@ impl Replica {
             .filter_map(|sequence| Some((*sequence, self.proposals.outstanding.cancel(*sequence)?)))
             .collect();
         self.cx.send_withdrawals(&forwarded);
+
         let me = self.cx.me().node;
         self.drop_queued(|id, _| id.origin == me && sequences.contains(&id.sequence));
     }

@@ -315,9 +315,13 @@ impl Envelope {
         let Message::Relay(relay) = &self.message else {
             return self.put(out);
         };
-        let (Some(_), Some((slot, value))) = (relay.named, &relay.proposal) else {
+        let Some((slot, value)) = &relay.proposal else {
             return self.put(out);
         };
+        if relay.named.is_none() {
+            return self.put(out);
+        }
+
         let relay = message::Relay {
             proposal: Some((*slot, value.without_payloads(self.to.node))),
             ..relay.clone()

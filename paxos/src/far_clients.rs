@@ -38,7 +38,10 @@ fn record_requests(active: &mut Vec<ActiveMember>, now: Time, origins: &[MemberI
     active.retain(|known| now.since(known.last_request) < ACTIVE_DURATION);
     for &member in origins {
         match active.iter_mut().find(|known| known.member == member) {
-            Some(known) => (known.last_request, known.is_frequent) = (now, true),
+            Some(known) => {
+                known.last_request = now;
+                known.is_frequent = true;
+            }
             None => active.push(ActiveMember {
                 member,
                 last_request: now,
@@ -87,6 +90,7 @@ impl FarClients {
             self.is_heavy &= exceeds(proposed, HEAVY_TRAFFIC.0, now.since(began));
             self.period = (now, 0);
         }
+
         self.period.1 += bytes as u128;
         self.is_heavy |= exceeds(self.period.1, HEAVY_TRAFFIC.1, TRAFFIC_PERIOD);
     }

@@ -90,6 +90,7 @@ impl SeenNumbers {
         if number <= self.highest {
             return self.missed.remove(&number);
         }
+
         let first = (self.highest + 1).max(number.saturating_sub(MAX_MISSED));
         self.missed.extend(first..number);
         while self.missed.len() as u64 > MAX_MISSED {
@@ -154,6 +155,7 @@ impl Replica {
         let Some((ballot, leader)) = self.election.leader() else {
             return;
         };
+
         let mut commands: BTreeMap<u64, Vec<Command>> = BTreeMap::new();
         let mut changes = BTreeMap::new();
         for (number, request) in self.proposals.outstanding.forwarded(ballot, self.cx.now) {
@@ -164,6 +166,7 @@ impl Replica {
                 }
             }
         }
+
         for (number, queued) in changes {
             self.cx.send_change(leader, ballot, number, queued);
         }
@@ -186,10 +189,11 @@ impl Replica {
             // own. It retries them at the next leader (R8).
             return false;
         }
-        let judged = self.proposals.forwards.seen.entry((origin, boot)).or_default();
+
+        let seen = self.proposals.forwards.seen.entry((origin, boot)).or_default();
         // A duplicate is ignored: accepting its commands could execute them twice, and rejecting them would be wrong if
         // the original was accepted. The sender eventually times out and reports the outcome as unknown.
-        judged.insert(number) || mutated(Mutant::ForwardTakenTwice) || mutated(Mutant::RepeatRefused)
+        seen.insert(number) || mutated(Mutant::ForwardTakenTwice) || mutated(Mutant::RepeatRefused)
     }
 
     /// Returns the reason to reject a message forwarded under `ballot`, or `None` to accept it. `full` tells whether
@@ -212,6 +216,7 @@ impl Replica {
             number,
             commands,
         } = forward;
+
         let leading = self.role.leading().filter(|leading| leading.is_healthy());
         let follower = leading.and_then(|leading| leading.followers.get(from));
         let was_silent =
@@ -220,6 +225,7 @@ impl Replica {
         if !was_silent || commands.is_empty() || forwards.delayed_bytes >= self.cx.options.max_queued_bytes {
             return self.queue_forwarded(from, ballot, number, commands);
         }
+
         forwards.delayed_bytes += encoded_len(&commands);
         forwards.delayed.push_back(DelayedForward {
             until: self.cx.now + WITHDRAWAL_WAIT,
@@ -238,6 +244,14 @@ impl Replica {
             self.proposals.forwards.delayed_bytes -= encoded_len(&due.commands);
             self.queue_forwarded(due.from, due.ballot, due.number, due.commands);
         }
+
+        let ForwardTracker {
+            delayed, delayed_bytes, ..
+        } = &self.proposals.forwards;
+        assert!(
+            !delayed.is_empty() || *delayed_bytes == 0,
+            "{delayed_bytes} bytes are counted, but no message is delayed"
+        );
     }
 
     /// Queues or rejects the commands of one message.
@@ -251,11 +265,13 @@ impl Replica {
         {
             return;
         }
-        let judged = self.proposals.forwards.seen.get(&(from.node, boot));
-        let repeated = judged.is_some_and(|judged| judged.contains(number));
+
+        let seen = self.proposals.forwards.seen.get(&(from.node, boot));
+        let repeated = seen.is_some_and(|seen| seen.contains(number));
         if !self.claim_forward(from.node, boot, ballot, number) {
             return;
         }
+
         let full = self.proposals.queue_is_full(&self.cx, encoded_len(&commands));
         let reason = match self.forward_rejection(ballot, full) {
             None if repeated && mutated(Mutant::RepeatRefused) => Some(RejectionReason::NotLeader),
@@ -265,6 +281,7 @@ impl Replica {
             let sequences = commands.iter().map(|command| command.id.sequence).collect();
             return self.cx.send_forward_refused(from, ballot, boot, reason, sequences);
         }
+
         let deadline = self.cx.now + FORWARDED_TIMEOUT;
         commands.retain(|command| !self.proposals.withdrawals.contains(command.id));
         for command in commands {
@@ -287,19 +304,23 @@ impl Replica {
         if boot != self.cx.options.boot {
             return;
         }
+
         if reason == RejectionReason::NotLeader {
             self.election.forget_leader(ballot);
         }
+
         // Iterate in reverse, so that requests pushed to the front of the queue keep their order.
         for sequence in sequences.iter().rev() {
             let Some(sent) = self.proposals.outstanding.take_back(*sequence, ballot) else {
                 continue;
             };
+
             let may_retry = reason == RejectionReason::NotLeader && !sent.is_abandoned(self.cx.now);
             let request = sent.into_request();
             if may_retry {
                 self.proposals.requeue(&self.cx, request);
             } else if request.may_be_proposed() {
+                // X2: an earlier leader may have proposed the command, so a rejection could be false.
                 let outcome = Outcome::Unknown(UnknownOutcome::LeaderChanged);
                 self.cx.output(Output::Answer(RequestId(*sequence), outcome));
             } else {

@@ -137,6 +137,7 @@ impl OutstandingRequests {
         let Some(sent) = self.sent.remove(&sequence) else {
             return false;
         };
+
         let waited = now.since(sent.since);
         self.last_done = Some(CompletedCommand { at: now, waited });
         true
@@ -158,7 +159,9 @@ impl OutstandingRequests {
 
     /// Removes and returns a request that was sent under `ballot`, unless it has since been sent to another leader.
     pub(crate) fn take_back(&mut self, sequence: u64, ballot: Ballot) -> Option<SentRequest> {
-        self.sent.get(&sequence).filter(|sent| sent.ballot == ballot)?;
+        if self.sent.get(&sequence)?.ballot != ballot {
+            return None;
+        }
         self.sent.remove(&sequence)
     }
 
@@ -170,11 +173,11 @@ impl OutstandingRequests {
     /// N1: returns the requests that were forwarded under `ballot` and still have a client (X6), each with the number
     /// of its message.
     pub(crate) fn forwarded(&self, ballot: Ballot, now: Time) -> impl Iterator<Item = (u64, &QueuedRequest)> {
-        let under = self
+        let requests = self
             .sent
             .values()
             .filter(move |sent| sent.ballot == ballot && !sent.is_abandoned(now));
-        under.filter_map(|sent| Some((sent.forward?, &sent.request)))
+        requests.filter_map(|sent| Some((sent.forward?, &sent.request)))
     }
 
     /// N9: returns the payload of a command.
@@ -188,16 +191,20 @@ impl OutstandingRequests {
     /// E7: returns whether commands complete so slowly that accepting another would only delay all clients further. A
     /// single stuck command does not count while others complete quickly.
     pub(crate) fn is_overloaded(&self, cx: &Context) -> bool {
-        let (now, silence) = (cx.now, cx.effective_timeout());
-        let late = |waited: Duration| waited >= silence * 2 + cx.write_within.unwrap_or_default();
-        let Some(last) = self.last_done.filter(|last| now.since(last.at) < silence) else {
+        let now = cx.now;
+        let timeout = cx.effective_timeout();
+        let is_late = |waited: Duration| waited >= timeout * 2 + cx.write_within.unwrap_or_default();
+
+        let Some(last) = self.last_done.filter(|last| now.since(last.at) < timeout) else {
             return false;
         };
+
         let oldest = self.sent.first_key_value();
-        if !oldest.is_some_and(|(_, oldest)| late(now.since(oldest.since))) {
+        if !oldest.is_some_and(|(_, oldest)| is_late(now.since(oldest.since))) {
             return false;
         }
-        let overloaded = late(last.waited) || mutated(Mutant::StuckCounted);
+
+        let overloaded = is_late(last.waited) || mutated(Mutant::StuckCounted);
         overloaded && !mutated(Mutant::OverloadTaken)
     }
 }

@@ -31,6 +31,7 @@ impl Value {
         for word in &mut words {
             add(word.try_into().expect("a word of eight bytes"));
         }
+
         let mut last = [0; 8];
         last[..words.remainder().len()].copy_from_slice(words.remainder());
         add(last);
@@ -43,6 +44,7 @@ impl Value {
         let Value::Commands(batch) = self else {
             return Some(self.clone());
         };
+
         let commands: Option<Vec<Command>> = batch
             .iter()
             .map(|command| match command.id.origin == of {
@@ -65,12 +67,15 @@ impl ProposalTracker {
     /// checksum differs.
     pub(crate) fn restore_payloads(&self, cx: &Context, value: &Value, checksum: u64) -> Option<Value> {
         let forwarded = |id: &CommandId| {
-            self.outstanding
-                .payload(id.sequence)
-                .filter(|_| id.boot == cx.options.boot)
+            if id.boot != cx.options.boot {
+                return None;
+            }
+            self.outstanding.payload(id.sequence)
         };
+
         let guess = mutated(Mutant::PayloadsGuessed);
         let whole = value.with_payloads(cx.me().node, |id| forwarded(id).or(guess.then(Bytes::new)))?;
+        // A vote for other bytes than the leader's would give the slot two values in one ballot (L4).
         (whole.checksum() == checksum || guess).then_some(whole)
     }
 }

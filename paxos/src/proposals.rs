@@ -90,11 +90,11 @@ impl ProposalTracker {
     }
 
     /// X2: reports the matching outstanding requests as having an unknown outcome, and withdraws them (X7).
-    fn give_up(&mut self, cx: &mut Context, doubt: UnknownOutcome, which: impl FnMut(&SentRequest) -> bool) {
+    fn give_up(&mut self, cx: &mut Context, reason: UnknownOutcome, which: impl FnMut(&SentRequest) -> bool) {
         let mut forwarded = Vec::new();
         for (sequence, sent) in self.outstanding.take_where(which) {
             forwarded.extend(sent.withdrawal_target().map(|leader| (sequence, leader)));
-            cx.output(Output::Answer(RequestId(sequence), Outcome::Unknown(doubt)));
+            cx.output(Output::Answer(RequestId(sequence), Outcome::Unknown(reason)));
         }
         cx.send_withdrawals(&forwarded);
     }
@@ -120,6 +120,7 @@ impl ProposalTracker {
         if self.outstanding.is_empty() && !self.queue.has_retries() {
             return;
         }
+
         let ids = batch.iter().map(|command| command.id);
         for id in ids.filter(|id| *id == cx.command_id(id.sequence)) {
             if !self.outstanding.complete(id.sequence, cx.now) && self.queue.has_retries() {
@@ -151,11 +152,11 @@ impl ProposalTracker {
         let me = cx.me().node;
         let mut own = Vec::new();
         self.queue.retain(|queued| {
-            let stays = queued.id().origin != me || queued.may_be_proposed();
-            if !stays {
+            let keep = queued.id().origin != me || queued.may_be_proposed();
+            if !keep {
                 own.push(queued.id().sequence);
             }
-            stays
+            keep
         });
         self.changes.retain(|queued| {
             let foreign = queued.id().origin != me;
@@ -164,6 +165,7 @@ impl ProposalTracker {
             }
             foreign
         });
+
         for sequence in own {
             cx.output(Output::Answer(RequestId(sequence), Outcome::Refused(reason)));
         }
@@ -173,7 +175,7 @@ impl ProposalTracker {
         let me = cx.me().node;
         let mut foreign: BTreeMap<(NodeId, u64), Vec<u64>> = BTreeMap::new();
         let mut own = Vec::new();
-        let mut stays = |CommandId { origin, boot, sequence }| {
+        let mut keep = |CommandId { origin, boot, sequence }| {
             if origin != me {
                 foreign.entry((origin, boot)).or_default().push(sequence);
                 return false;
@@ -183,14 +185,17 @@ impl ProposalTracker {
             }
             !own_too
         };
+
         // X2: a command that may already be in the log cannot be rejected. It waits for another leader or for its
         // deadline.
         self.queue
-            .retain(|queued| queued.may_be_proposed() || stays(queued.id()));
-        self.changes.retain(|queued| stays(queued.id()));
+            .retain(|queued| queued.may_be_proposed() || keep(queued.id()));
+        self.changes.retain(|queued| keep(queued.id()));
+
         for sequence in own {
             cx.output(Output::Answer(RequestId(sequence), Outcome::Refused(reason)));
         }
+
         let peers = cx.peers();
         for ((origin, boot), sequences) in foreign {
             // Send the rejection to every incarnation of the node that is a member. Only the process that sent the
@@ -222,7 +227,7 @@ impl Replica {
             id: self.cx.command_id(id.0),
             payload,
         };
-        let refusal = if !self.cx.has_space() {
+        let rejection = if !self.cx.has_space() {
             // E5: the client gets its response when this node applies the command, which requires a journal record.
             Some(RejectionReason::NoSpace)
         } else if self.reconfiguration.is_removed() || self.reconfiguration.is_leaving(&self.cx) {
@@ -242,27 +247,29 @@ impl Replica {
         } else {
             None
         };
-        match refusal {
-            Some(refusal) => self.cx.output(Output::Answer(id, Outcome::Refused(refusal))),
-            None => {
-                self.proposals
-                    .queue
-                    .push(QueuedCommand::new(command, self.cx.now, deadline));
-                self.proposals.schedule_expiry_check(&self.cx);
-            }
+
+        if let Some(reason) = rejection {
+            return self.cx.output(Output::Answer(id, Outcome::Refused(reason)));
         }
+
+        self.proposals
+            .queue
+            .push(QueuedCommand::new(command, self.cx.now, deadline));
+        self.proposals.schedule_expiry_check(&self.cx);
     }
 
     /// Forwards the queued requests if another node leads. A leader empties its own queue by proposing.
     pub(crate) fn advance_proposals(&mut self) {
         self.proposals.drop_withdrawn();
         self.retry_older_ballots();
+
         if matches!(self.role, Role::Leader(_)) {
             return;
         }
         let Some((ballot, leader)) = self.election.leader() else {
             return;
         };
+
         // X2: a delayed message can make this node follow an older ballot again. Its leader may have proposed the first
         // copy of a retry, and could reject the second. So retries wait for a later leader, or for their deadline.
         let held = if ballot < self.proposals.retried_below {
@@ -270,6 +277,7 @@ impl Replica {
         } else {
             Vec::new()
         };
+
         self.proposals.forward_changes(&mut self.cx, ballot, leader);
         self.proposals.forward_commands(&mut self.cx, ballot, leader);
         for retry in held.into_iter().rev() {
@@ -281,13 +289,14 @@ impl Replica {
     /// unknown, because a later leader may still recover them. Commands are retried (X1) unless their client has gone
     /// (X6). A configuration change is left to the administrator to repeat.
     fn retry_older_ballots(&mut self) {
-        let Some(ballot) = self
-            .election
-            .recovered(&self.cx)
-            .filter(|ballot| *ballot > self.proposals.retried_below)
-        else {
+        // X1: until the recovered slots are dispatched, any outstanding command may still complete in one of them.
+        let Some(ballot) = self.election.recovered(&self.cx) else {
             return;
         };
+        if ballot <= self.proposals.retried_below {
+            return;
+        }
+
         self.proposals.retried_below = ballot;
         let older = self.proposals.outstanding.take_where(|sent| sent.ballot() < ballot);
         // Iterate in reverse, so that requests pushed to the front of the queue keep their order.
@@ -313,24 +322,26 @@ impl Replica {
         let me = self.cx.me().node;
         let reason = self.timeout_reason();
         let mut expired = Vec::new();
-        let mut stays = |deadline: Time, id: CommandId, doubted: bool| {
-            let stays = !is_over(id, deadline);
-            if !stays && id.origin == me {
-                let outcome = if doubted {
+        let mut keep = |deadline: Time, id: CommandId, may_be_proposed: bool| {
+            let keep = !is_over(id, deadline);
+            if !keep && id.origin == me {
+                let outcome = if may_be_proposed {
                     Outcome::Unknown(UnknownOutcome::TimedOut)
                 } else {
                     Outcome::Refused(reason)
                 };
                 expired.push((id.sequence, outcome));
             }
-            stays
+            keep
         };
+
         self.proposals
             .queue
-            .retain(|queued| stays(queued.deadline(), queued.id(), queued.may_be_proposed()));
+            .retain(|queued| keep(queued.deadline(), queued.id(), queued.may_be_proposed()));
         self.proposals
             .changes
-            .retain(|queued| stays(queued.deadline(), queued.id(), false));
+            .retain(|queued| keep(queued.deadline(), queued.id(), false));
+
         for (sequence, outcome) in expired {
             self.cx.output(Output::Answer(RequestId(sequence), outcome));
         }
@@ -342,16 +353,19 @@ impl Replica {
         if now < self.proposals.expiry_deadline() {
             return;
         }
+
         self.tick_delayed_forwards();
         self.drop_queued(|_, deadline| deadline <= now);
         self.proposals
             .give_up(&mut self.cx, UnknownOutcome::TimedOut, |sent| sent.deadline() <= now);
         self.tick_reads(self.timeout_reason());
-        let unsent = self.proposals.queue.is_empty()
+
+        let has_none_queued = self.proposals.queue.is_empty()
             && self.proposals.changes.is_empty()
             && !self.proposals.forwards.has_delayed();
-        let idle = unsent && self.proposals.outstanding.is_empty() && self.reads.is_idle() && self.queries.is_idle();
-        self.proposals.next_expiry_check = (!idle).then_some(now + EXPIRY_CHECK_INTERVAL);
+        let idle =
+            has_none_queued && self.proposals.outstanding.is_empty() && self.reads.is_idle() && self.queries.is_idle();
+        self.proposals.next_expiry_check = if idle { None } else { Some(now + EXPIRY_CHECK_INTERVAL) };
     }
 
     /// Returns the rejection for a request that timed out in the queue.

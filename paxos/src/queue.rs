@@ -97,6 +97,12 @@ impl CommandQueue {
     }
 
     pub(crate) fn push(&mut self, queued: QueuedCommand) {
+        assert!(
+            !queued.may_be_proposed,
+            "X2: the retry {:?} is queued as a new command",
+            queued.id()
+        );
+
         self.bytes += queued.command.encoded_len();
         self.commands.push_back(queued);
     }
@@ -117,10 +123,18 @@ impl CommandQueue {
             if bytes > max_bytes && !taken.is_empty() {
                 break;
             }
+
             self.bytes -= next.command.encoded_len();
             self.retries -= usize::from(next.may_be_proposed);
             taken.extend(self.commands.pop_front());
         }
+
+        assert!(
+            !self.is_empty() || (self.bytes == 0 && self.retries == 0),
+            "an empty queue counts {} bytes and {} retries",
+            self.bytes,
+            self.retries
+        );
         taken
     }
 
@@ -133,14 +147,15 @@ impl CommandQueue {
     }
 
     pub(crate) fn retain(&mut self, mut keep: impl FnMut(&QueuedCommand) -> bool) {
-        let (bytes, retries) = (&mut self.bytes, &mut self.retries);
+        let bytes = &mut self.bytes;
+        let retries = &mut self.retries;
         self.commands.retain(|queued| {
-            let stays = keep(queued);
-            if !stays {
+            let is_kept = keep(queued);
+            if !is_kept {
                 *bytes -= queued.command.encoded_len();
                 *retries -= usize::from(queued.may_be_proposed);
             }
-            stays
+            is_kept
         });
     }
 }

@@ -106,7 +106,8 @@ impl message::Relay {
     /// Converts this to the plain `Accept` or `Commit` that it carries.
     #[must_use]
     pub fn into_inner(self) -> Message {
-        let (ballot, chosen) = (self.ballot, self.chosen);
+        let ballot = self.ballot;
+        let chosen = self.chosen;
         match self.proposal {
             Some((slot, value)) => Message::Accept(message::Accept {
                 ballot,
@@ -129,9 +130,10 @@ impl Context {
         shares: impl Fn(MemberId) -> bool,
     ) -> Vec<(MemberId, Vec<MemberId>)> {
         let mut groups: Vec<(MemberId, Vec<MemberId>)> = Vec::new();
-        for (member, by) in members {
-            let near = |(head, _): &&mut (MemberId, Vec<MemberId>)| self.region(*head) == by && shares(*head);
-            match groups.iter_mut().find(near).filter(|_| shares(member)) {
+        for (member, region) in members {
+            let is_same_group =
+                |(head, _): &&mut (MemberId, Vec<MemberId>)| self.region(*head) == region && shares(*head);
+            match groups.iter_mut().find(is_same_group).filter(|_| shares(member)) {
                 Some((_, others)) => others.push(member),
                 None => groups.push((member, Vec::new())),
             }
@@ -153,13 +155,15 @@ impl LeaderState {
         let shares = |member: MemberId| {
             let region = cx.region(member);
             let able = cx.paths.relays(member.node) && region.is_some() && region != own && self.is_alive(cx, member);
-            let apart = self
+            let bypass_until = self
                 .followers
                 .get(member)
                 .map(|follower| follower.relay_state.bypass_until);
-            able && (apart.is_some_and(|until| until <= cx.now) || mutated(Mutant::RelayTrusted))
+            able && (bypass_until.is_some_and(|until| until <= cx.now) || mutated(Mutant::RelayTrusted))
         };
-        let (mut far, mut peers) = (self.detour.to.clone(), cx.peers());
+
+        let mut far = self.detour.to.clone();
+        let mut peers = cx.peers();
         let has_clients = |region| {
             self.far_clients
                 .served_directly()
@@ -167,6 +171,7 @@ impl LeaderState {
         };
         far.retain(|member| peers.contains(member) && !has_clients(cx.region(*member)));
         peers.retain(|member| !far.contains(member));
+
         let through = self.detour.through.and_then(|relay| cx.region(relay));
         let near = peers.into_iter().map(|peer| (peer, cx.region(peer)));
         cx.group_by_region(near.chain(far.into_iter().map(|peer| (peer, through))), shares)
@@ -191,21 +196,30 @@ impl LeaderState {
     fn plan_detour(&mut self, cx: &Context) {
         // The region that sends the leader most values should not also relay them. Two thresholds keep the plan from flapping.
         let part = if self.detour.to.is_empty() { 4 } else { 2 };
-        let source = self.detour.sources.relay_exceeds(part);
+        let is_main_source = self.detour.sources.relay_exceeds(part);
         self.detour.sources.all /= 2;
         self.detour.sources.relay /= 2;
+
         let newest = cx.configurations.newest();
         let DistantRelayPlan { epoch, through, to, .. } = &self.detour;
-        let way = |member: &MemberId| cx.round_trip(member.node);
-        let still = |relay: &MemberId| {
-            self.is_alive(cx, *relay) && to.iter().all(|far| way(far) * MIN_DETOUR_HALVES >= way(relay) * 2)
+        let round_trip = |member: &MemberId| cx.round_trip(member.node);
+        let is_still_suitable = |relay: &MemberId| {
+            self.is_alive(cx, *relay)
+                && to
+                    .iter()
+                    .all(|far| round_trip(far) * MIN_DETOUR_HALVES >= round_trip(relay) * 2)
         };
-        if !to.is_empty() && !source && *epoch == Some(newest.epoch()) && through.as_ref().is_some_and(still) {
+        if !to.is_empty()
+            && !is_main_source
+            && *epoch == Some(newest.epoch())
+            && through.as_ref().is_some_and(is_still_suitable)
+        {
             return;
         }
+
         let mut near = cx.peers();
         near.retain(|peer| self.is_alive(cx, *peer));
-        near.sort_by_key(way);
+        near.sort_by_key(round_trip);
         let mut voters = NodeSet::EMPTY;
         voters.extend(index_of(newest, cx.me()));
         let last = near.iter().position(|peer| {
@@ -213,24 +227,26 @@ impl LeaderState {
             newest.is_quorum(Phase::Two, voters) || mutated(Mutant::VotesDetoured)
         });
         near.truncate(last.map_or(0, |last| last + 1));
-        let mut onward = DistantRelayPlan {
+
+        let mut plan = DistantRelayPlan {
             epoch: Some(newest.epoch()),
             through: near.last().copied(),
             to: Vec::new(),
             sources: self.detour.sources,
         };
-        if let Some(relay) = onward
-            .through
-            .filter(|relay| cx.region(*relay) != cx.region(cx.me()) && !source)
+        if let Some(relay) = plan.through
+            && cx.region(relay) != cx.region(cx.me())
+            && !is_main_source
         {
             near.push(cx.me());
-            let apart = |peer: &MemberId| near.iter().all(|member| cx.region(*member) != cx.region(*peer));
-            onward.to = cx.peers();
-            onward
-                .to
-                .retain(|peer| apart(peer) && way(peer) * 2 >= way(&relay) * MIN_DETOUR_HALVES);
+            let is_in_other_region = |peer: &MemberId| near.iter().all(|member| cx.region(*member) != cx.region(*peer));
+            plan.to = cx.peers();
+            plan.to.retain(|peer| {
+                is_in_other_region(peer) && round_trip(peer) * 2 >= round_trip(&relay) * MIN_DETOUR_HALVES
+            });
         }
-        self.detour = onward;
+
+        self.detour = plan;
     }
 
     /// N8: records how many bytes of a new proposal come from the relay's region.
@@ -241,15 +257,16 @@ impl LeaderState {
                 .iter()
                 .any(|member| member.node == node && cx.region(*member) == through)
         };
-        let returned = match value {
+        let relay_bytes = match value {
             Value::Commands(batch) if !far_origins.is_empty() => {
-                let from_there = batch.iter().filter(|command| near(command.id.origin));
-                from_there.map(|command| command.encoded_len()).sum()
+                let commands = batch.iter().filter(|command| near(command.id.origin));
+                commands.map(|command| command.encoded_len()).sum()
             }
             _ => 0,
         };
+
         self.detour.sources.all += value.size();
-        self.detour.sources.relay += returned;
+        self.detour.sources.relay += relay_bytes;
     }
 
     /// Sends the proposal, if any, and the chosen prefix to all members.
@@ -260,10 +277,13 @@ impl LeaderState {
         witnesses: &[MemberId],
         origins: &[MemberId],
     ) {
-        let (ballot, chosen) = (self.ballot(), cx.log.chosen());
-        let checksum = proposal
-            .filter(|_| !origins.is_empty())
-            .map(|(_, value)| value.checksum());
+        let ballot = self.ballot();
+        let chosen = cx.log.chosen();
+        let checksum = match proposal {
+            Some((_, value)) if !origins.is_empty() => Some(value.checksum()),
+            _ => None,
+        };
+
         // N8: with local reads, a `Commit` is sent directly, because it is small and reads at every node wait for it.
         let is_awaited = proposal.is_none() && cx.write_within.is_some() && !mutated(Mutant::CommitDetoured);
         let mut routes = if is_awaited {
@@ -275,10 +295,11 @@ impl LeaderState {
             let few = cx.thrifty(cx.peers());
             routes.retain(|(peer, _)| few.contains(peer))
         });
+
         for (peer, others) in routes {
-            let informed = !witnesses.is_empty() && cx.paths.relays(peer.node);
-            let named = checksum.filter(|_| origins.contains(&peer));
-            let plain = others.is_empty() && !informed && named.is_none();
+            let names_witnesses = !witnesses.is_empty() && cx.paths.relays(peer.node);
+            let named = if origins.contains(&peer) { checksum } else { None };
+            let plain = others.is_empty() && !names_witnesses && named.is_none();
             let relay = message::Relay {
                 from: cx.me(),
                 epoch: cx.configurations.newest().epoch(),
@@ -302,21 +323,29 @@ impl LeaderState {
     /// relay does not reach, and to all members behind a relay that does not respond.
     pub(crate) fn check_relays(&mut self, cx: &mut Context) {
         self.plan_detour(cx);
-        let (now, timeout) = (cx.now, cx.response_timeout());
+
+        let now = cx.now;
+        let timeout = cx.response_timeout();
         for (head, others) in self.routes(cx) {
-            let Some(relay) = self.followers.get(head).copied().filter(|_| !others.is_empty()) else {
+            if others.is_empty() {
+                continue;
+            }
+            let Some(relay) = self.followers.get(head).copied() else {
                 continue;
             };
+
             if relay.silent_for(now) >= timeout + cx.options.heartbeat_interval && self.awaits_votes(cx, timeout) {
                 self.bypass_relay(cx, head, head);
                 others.into_iter().for_each(|member| self.resend_to(cx, member));
                 continue;
             }
+
             // If the slots are chosen without a member's vote, allow more time, because the vote may only be late.
             let awaited = self
                 .first_unchosen()
                 .is_some_and(|slot| slot <= relay.relay_state.voted);
             let timeout = if awaited { timeout } else { cx.effective_timeout() };
+
             for member in others {
                 // N8: no slot waits for the votes of distant members.
                 let far = self.detour.to.contains(&member);
@@ -324,6 +353,7 @@ impl LeaderState {
                 let Some(follower) = self.followers.get_mut(member) else {
                     continue;
                 };
+
                 let voted = follower.relay_state.voted;
                 let since = match follower.relay_state.behind {
                     Some((before, since)) if before == voted => since,
@@ -375,18 +405,25 @@ impl LeaderState {
 impl Replica {
     /// Handles a `Relay` from the leader or another relay: forwards it to the listed members, and processes it locally.
     pub(crate) fn on_relay(&mut self, mut relay: message::Relay) {
-        let (from, epoch, ballot) = (relay.from, relay.epoch, relay.ballot);
+        let from = relay.from;
+        let epoch = relay.epoch;
+        let ballot = relay.ballot;
+
         // A8: validate the leader as the sender, because the envelope may be from a relay.
         let known = self.cx.configurations.knows(from) || epoch > self.cx.configurations.newest().epoch();
         if !known || epoch < self.cx.configurations.oldest().epoch() || ballot.leader != from.node {
             return self.cx.event(Event::Misaddressed(from));
         }
-        if let (Some(checksum), Some((_, value))) = (relay.named.take(), &mut relay.proposal) {
+
+        if let Some(checksum) = relay.named.take()
+            && let Some((_, value)) = &mut relay.proposal
+        {
             match self.proposals.restore_payloads(&self.cx, value, checksum) {
                 Some(whole) => *value = whole,
                 None => return,
             }
         }
+
         let others = core::mem::take(&mut relay.to);
         let elsewhere =
             |member| self.cx.region(member).is_some() && self.cx.region(member) != self.cx.region(self.cx.me());
@@ -395,6 +432,7 @@ impl Replica {
             self.cx
                 .send(head, Message::Relay(message::Relay { to, ..relay.clone() }));
         }
+
         let witnesses = core::mem::take(&mut relay.witnesses);
         match relay.into_inner() {
             Message::Accept(accept) => self.on_accept(from, accept, &witnesses),

@@ -53,25 +53,29 @@ impl VoteProgress {
 impl LeaderState {
     /// On each heartbeat tick, retransmits the proposals that members have skipped.
     pub(crate) fn resend_skipped(&mut self, cx: &mut Context) {
-        let (now, timeout, silence) = (cx.now, cx.response_timeout(), cx.effective_timeout());
+        let now = cx.now;
+        let timeout = cx.response_timeout();
+        let silence_timeout = cx.effective_timeout();
         for member in cx.peers() {
             let unanswered = self.unanswered(cx, member);
-            let (Some((first, proposed)), Some((last, _))) = (unanswered.first(), unanswered.last()) else {
+            let Some((first, proposed)) = unanswered.first() else {
                 continue;
             };
-            let Some(voting) = self.followers.get(member).map(|follower| follower.votes) else {
+            let (last, _) = &unanswered[unanswered.len() - 1];
+            let Some(progress) = self.followers.get(member).map(|follower| follower.votes) else {
                 continue;
             };
+
             // N2: the member has acknowledged a later slot, so it received these and dropped them.
-            let passed_over = voting.answered > *first && !mutated(Mutant::PassedOverForgotten);
+            let has_skipped = progress.answered > *first && !mutated(Mutant::PassedOverForgotten);
             // N3: the member may have dropped everything. Resend the first unacknowledged slot, which blocks all later
             // ones, and the last, whose acknowledgement reveals which slots are missing. Also resend the end of the
             // first run of unacknowledged slots, because a member whose memory is full (E6) may accept that slot while
             // it drops the last.
-            let silent = now.since(voting.last.max(*proposed)) >= silence && !mutated(Mutant::SilenceEndured);
-            if passed_over && now.since(voting.resent_at) >= timeout {
+            let silent = now.since(progress.last.max(*proposed)) >= silence_timeout && !mutated(Mutant::SilenceEndured);
+            if has_skipped && now.since(progress.resent_at) >= timeout {
                 let before = unanswered.iter().map(|(slot, _)| *slot);
-                let before = before.take_while(|slot| *slot < voting.answered).collect();
+                let before = before.take_while(|slot| *slot < progress.answered).collect();
                 self.resend_accepts(cx, member, before);
             } else if silent {
                 let gap = unanswered.windows(2).take_while(|pair| pair[0].0.next() == pair[1].0);
@@ -101,6 +105,7 @@ impl LeaderState {
         if let Some(follower) = self.followers.get_mut(to) {
             follower.votes = VoteProgress::new(now);
         }
+
         for slot in slots {
             self.send_accept(cx, to, slot);
         }
@@ -131,6 +136,7 @@ impl Replica {
     pub(crate) fn on_connection_loss(&mut self, peer: quorum::NodeId) {
         wrong!(BreakIgnored => return);
         self.cx.paths.record_loss(self.cx.now);
+
         let members = self.cx.peers();
         for member in members.into_iter().filter(|member| member.node == peer) {
             if let Some(leading) = self.role.leading_mut() {
@@ -138,14 +144,17 @@ impl Replica {
             }
             self.resend_prepare(member);
         }
+
         if let Some(leading) = self.role.leading_mut() {
             leading.resend_through(&mut self.cx, peer);
         }
         self.request_new_promises();
+
         if self.election.leader().is_some_and(|(_, leader)| leader.node == peer) {
             self.resend_forwards();
             self.resend_reads();
         }
+
         self.resend_fetch(peer);
         self.snapshots.resend_request(&mut self.cx, peer);
     }

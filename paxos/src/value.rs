@@ -135,6 +135,7 @@ impl Batch {
             if rest.len() < COMMAND_HEADER {
                 return Err(MalformedBatchError);
             }
+
             rest.advance(COMMAND_HEADER - 4);
             let len = rest.get_u32_le() as usize;
             if rest.len() < len {
