@@ -59,17 +59,24 @@ impl Advertised {
     /// # Errors
     /// Returns the reason against the change. That reason stays valid if the view lacks keyspaces.
     pub fn plan(&self, view: &ClusterView, node: NodeId) -> Result<Option<Configuration>, AdvertiseError> {
-        let present = view.default.newest().filter(|present| present.member(node).is_some());
-        let present = present.ok_or(AdvertiseError::NotMember)?;
+        let present = view.default.newest().ok_or(AdvertiseError::NotMember)?;
+        if present.member(node).is_none() {
+            return Err(AdvertiseError::NotMember);
+        }
+
         let members = self.apply(present, node);
         if members == present.members() {
             return Ok(None);
         }
+
+        // M8: a quorum system over zones counts the labels, so a node that has moved could change the quorums by
+        // itself. A log with a goal is exempt, because its system is derived again from the new labels.
         if matches!(self, Advertised::Zone(_)) && !mutated(ControlMutant::ZoneChangesQuorums) {
             for log in view.logs().filter(|log| log.goal.is_none()) {
                 self.check_same_quorums(view, log, node)?;
             }
         }
+
         let chooser = SystemChooser::of(&view.default, &view.round_trips);
         Ok(Some(chooser.with_members(present, members)?))
     }
@@ -78,6 +85,7 @@ impl Advertised {
     fn check_same_quorums(&self, view: &ClusterView, log: &LogView, node: NodeId) -> Result<(), AdvertiseError> {
         let Some(present) = log.newest() else { return Ok(()) };
         let next = SystemChooser::of(log, &view.round_trips).with_members(present, self.apply(present, node));
+
         // Where whole regions count as zones, a learner with a zone of its own would later vote outside its region.
         let counts_regions = matches!(present.spec(), SystemSpec::Zones { .. })
             && present.member(node).is_some()
@@ -87,6 +95,7 @@ impl Advertised {
         {
             return Ok(());
         }
+
         Err(AdvertiseError::ChangesQuorums {
             keyspace: log.name().to_owned(),
             system: present.spec().to_string(),

@@ -67,6 +67,7 @@ impl Announcement {
         match all.iter().filter(|other| self.conflicts_with(other)).min() {
             None => LockDecision::Proceed,
             Some(_) if mutated(ControlMutant::ChangeLockIgnored) => LockDecision::Proceed,
+            // Exactly one of two conflicting changes yields. If both waited, they would deadlock.
             Some(first) if first < self => LockDecision::Yield,
             Some(_) => LockDecision::Wait,
         }
@@ -83,6 +84,7 @@ impl Announcement {
                 .iter()
                 .any(|other| self.conflicts_with(other) && is_new(other))
         };
+
         (before.keys().all(|node| after.contains_key(node)) && !after.iter().any(has_new_conflict))
             || mutated(ControlMutant::ChangeLockIgnored)
             || mutated(ControlMutant::ChangeLockUnconfirmed)

@@ -33,29 +33,37 @@ pub fn check_deletion(
     is_sealed: bool,
     votes: impl Fn(NodeId) -> bool,
 ) -> Result<(), DeletionError> {
-    let listed = row.newest().map(|listed| listed.epoch());
+    let listed_epoch = row.newest().map(|listed| listed.epoch());
     let voters = || {
         configurations
             .iter()
             .flat_map(Configuration::members)
             .filter(|member| member.role.votes())
     };
+
     let current = |node| cluster.iter().find(|known| known.node == node);
     let is_replaced = |member: &Member| {
         let disks = row.disk_of(member).zip(current(member.node));
         disks.is_some_and(|(disk, known)| disk < known.incarnation)
     };
+
     // The leader replaces such a member at any moment, but never in a sealed keyspace (M13).
     let has_pending_step = !is_sealed && voters().any(is_replaced);
-    if configurations.len() > 1 || configurations.iter().any(|known| Some(known.epoch()) > listed) || has_pending_step {
+    let has_unlisted = configurations.iter().any(|known| Some(known.epoch()) > listed_epoch);
+    if configurations.len() > 1 || has_unlisted || has_pending_step {
         return Err(DeletionError::Changing);
     }
+
     let is_gone = |member: &Member| current(member.node).is_none() || is_replaced(member);
     let gone = Vec::from_iter(voters().filter(|member| is_gone(member)).map(|member| member.node));
     if gone.is_empty() {
         return Ok(());
     }
+
     // A removed voter may stand in for one whose disk is lost.
     let remaining = Voters::new(configurations, |node| votes(node) && !gone.contains(&node));
-    MissingQuorum::of(&remaining).map_or(Ok(()), |missing| Err(DeletionError::NeedsRemoved(missing)))
+    match MissingQuorum::of(&remaining) {
+        Some(missing) => Err(DeletionError::NeedsRemoved(missing)),
+        None => Ok(()),
+    }
 }

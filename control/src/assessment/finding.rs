@@ -131,6 +131,7 @@ impl Assessment {
         };
         let is_waived =
             |finding: &Finding| matches!(finding.problem, Problem::Unsettled(_)) && is_given_up(&finding.log);
+
         let open = (self.findings.iter()).filter(|finding| !finding.is_accepted(accepted) && !is_waived(finding));
         let findings: Vec<Finding> = open.cloned().collect();
         if findings.is_empty() {
@@ -179,8 +180,14 @@ impl MissingQuorum {
 
     /// Returns a quorum that `after` lacks, unless `before` is no better.
     pub(super) fn newly(before: &Voters, after: &Voters) -> Option<MissingQuorum> {
+        // M2: a log that already lacks a quorum must not block its own repair. But one that cannot elect still commits
+        // under its present leader (M10), so it has that to lose.
         let stops_commits = before.has_quorum(Phase::Two) && !after.has_quorum(Phase::Two);
-        MissingQuorum::of(after).filter(|_| stops_commits || before.missing_quorum().is_none())
+        if stops_commits || before.missing_quorum().is_none() {
+            MissingQuorum::of(after)
+        } else {
+            None
+        }
     }
 }
 
@@ -247,6 +254,7 @@ impl fmt::Display for Finding {
                  (synod keyspace goal {log} --none), or with this change (\"end_goal\": true)"
             )
         };
+
         f.write_str(&match &self.problem {
             Problem::NoLeader => format!("no leader of {log} answers, so {log} may need it"),
             Problem::Unconfirmed => format!(
@@ -357,6 +365,7 @@ impl Refusal {
         if risks.is_empty() {
             return self.to_string();
         }
+
         format!(
             "{self}. To accept that, use {command} with --accept-risk {}",
             risks.join(" --accept-risk ")
@@ -395,6 +404,7 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (described, rest) = self.findings.split_at(self.findings.len().min(MAX_DESCRIBED_FINDINGS));
         f.write_str(&Vec::from_iter(described.iter().map(Finding::to_string)).join("; "))?;
+
         let mut logs: Vec<&str> = rest.iter().map(|finding| finding.log.as_str()).collect();
         logs.dedup();
         if !logs.is_empty() {

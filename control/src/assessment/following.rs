@@ -39,7 +39,9 @@ impl<'a> Transition<'a> {
     }
 
     fn add_steps(&mut self, mut row: Keyspace) -> Result<(), FollowError> {
-        let (subject, cluster) = (self.subject, self.cluster);
+        let subject = self.subject;
+        let cluster = self.cluster;
+
         // An acceptor of the cluster may be a voter in the keyspace.
         let leads_now = |node| subject.present.member(node).is_some_and(|own| own.role.leads());
         let may_lead = |member: &Member| member.role.leads() || (member.role.votes() && leads_now(member.node));
@@ -47,11 +49,14 @@ impl<'a> Transition<'a> {
         if !cluster.members().iter().any(is_allowed) || self.leaders().next().is_none() {
             return Err(FollowError::NoPossibleLeader);
         }
+
         let mut chooser = SystemChooser::of(subject.log, &subject.view.round_trips);
+        // The leader adopts a new placement, with its home, before it changes the members (S5).
         let unmet = row.placement.as_ref().filter(|placement| !placement.met);
         if let Some(home) = unmet.and_then(|placement| placement.rule.home.as_ref()) {
             chooser.home.clone_from(home);
         }
+
         row.record_disks(subject.present, subject.cluster);
         for _ in 0..MAX_ROUNDS {
             let present = self.end();
@@ -62,6 +67,7 @@ impl<'a> Transition<'a> {
             if let Some(domain) = unaccepted_risk(&row, present, &target, cluster) {
                 return Err(FollowError::UnacceptedRisk(domain));
             }
+
             let next = present.next_step_towards(&target);
             let next = next.map_err(|errors| FollowError::NoSystem(errors.into()))?;
             row.record_disks(&next, cluster);
@@ -74,13 +80,9 @@ impl<'a> Transition<'a> {
     /// one whose disk is replaced (M3).
     fn leaders(&self) -> impl Iterator<Item = NodeId> {
         let holders = self.subject.holders();
-        let leaders = self
-            .subject
-            .present
-            .members()
-            .iter()
-            .filter(|member| member.role.leads());
-        leaders
+        let members = self.subject.present.members().iter();
+        members
+            .filter(|member| member.role.leads())
             .map(|member| member.node)
             .filter(move |node| holders.contains(node) && self.cluster.member(*node).is_some())
             .filter(|node| {
@@ -105,10 +107,15 @@ impl<'a> Transition<'a> {
             let voting = self.voting_in(step);
             let votes = |node| voting.contains(&node);
             let step = slice::from_ref(step);
+
             let missing = |votes: &dyn Fn(NodeId) -> bool| {
-                let remaining = Voters::new(step, |node| votes(node) && !is_lost(node));
-                MissingQuorum::of(&remaining).filter(|_| Voters::new(step, votes).missing_quorum().is_none())
+                // M2: the loss is not the cause if the step lacks a quorum anyway.
+                if Voters::new(step, votes).missing_quorum().is_some() {
+                    return None;
+                }
+                MissingQuorum::of(&Voters::new(step, |node| votes(node) && !is_lost(node)))
             };
+
             // A member that has missed this vote check may have answered the leader's.
             missing(&votes).or_else(|| missing(&|node| votes(node) || self.subject.runs(node) || !is_lost(node)))
         })
@@ -125,10 +132,13 @@ impl<'a> Transition<'a> {
     /// are added, if they are in `started`.
     pub(super) fn completes(&self, voting: &BTreeSet<NodeId>, started: &BTreeSet<NodeId>) -> bool {
         let voters = self.subject.voters(voting);
+        // A leader that has responded is elected already. Without one, the log also needs a quorum of phase 1.
         let can_begin = voters.has_quorum(Phase::Two)
             && (self.subject.log.voting.is_some() || voters.has_quorum(Phase::One))
             && self.leaders().any(|node| voting.contains(&node));
-        let (mut present, mut voting) = (self.subject.present, voting.clone());
+
+        let mut present = self.subject.present;
+        let mut voting = voting.clone();
         for next in &self.steps {
             let votes = MemberVotes {
                 leader: self.subject.log.leader,
@@ -140,9 +150,11 @@ impl<'a> Transition<'a> {
             {
                 return false;
             }
+
             voting.extend(started.iter().filter(|node| is_new(present, next, **node)));
             present = next;
         }
+
         can_begin && self.error.is_none() && !self.subject.log.is_sealed
     }
 }

@@ -54,16 +54,20 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
     let Some(row) = subject.log.row.as_ref() else {
         return;
     };
-    let (name, losses) = (subject.name(), Losses::of(subject, change));
+    let name = subject.name();
+    let losses = Losses::of(subject, change);
+
     // M2: the keyspace may be in the middle of a move, or unable to follow already. Only the difference counts.
     let before = Transition::predict(subject, row, subject.cluster);
     let after = Transition::predict(subject, row, &change.next);
+
     // M13: the catalogue has the last configuration of a deleted keyspace.
     if subject.log.is_deleted()
         && let Some(problem) = subject.find_undelete_loss(&losses.disks())
     {
         return assessment.add(name, problem);
     }
+
     if subject.is_lost() {
         // The view may lack a newer configuration, in which a running replica is all that the keyspace needs.
         let replicas = &losses.disks() & &subject.voting();
@@ -72,9 +76,13 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
         }
         return;
     }
+
     if !subject.log.is_deleted() {
-        find_losses(subject, change, &losses, [&before, &after]).for_each(|problem| assessment.add(name, problem));
+        for problem in find_losses(subject, change, &losses, [&before, &after]) {
+            assessment.add(name, problem);
+        }
     }
+
     let loses_vote = (&losses.disks() & &subject.voting())
         .iter()
         .any(|node| subject.has_voter(*node));
@@ -83,16 +91,21 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
         |node| (is_inside(subject.cluster, node), is_inside(&change.next, node)) == (Some(true), Some(false));
     let must_follow = loses_vote || subject.holders().into_iter().any(is_moved_out);
     if let Some(error) = &after.error {
+        // M2: a keyspace that is stuck already would otherwise block every change of the cluster. It counts only if
+        // this change gives it a reason to follow.
         if before.error.is_none() || must_follow || mutated(ControlMutant::UnaffectedAssessed) {
             assessment.add(name, Problem::CannotFollow(error.clone()));
         }
         return;
     }
+
     subject.compare_tolerance(before.end(), after.end(), subject.survive(), assessment);
+
     // M13: a keyspace that is deleted or sealed makes these changes only if it is undeleted.
     if subject.log.is_deleted() {
         return;
     }
+
     if !subject.log.is_sealed {
         assessment.plan(name, before.end(), after.end());
     } else if must_follow {
@@ -114,6 +127,7 @@ fn find_losses(
     // A removed node keeps a vote that it has, but starts no replica.
     let mut absent = given_up.clone();
     absent.retain(|node| is_destroyed(*node) || !subject.log.votes(*node));
+
     let known = [
         find_quorum_loss(subject, change, losses, after),
         before.quorum_needing(is_destroyed).map(Problem::QuorumLost),
@@ -121,6 +135,7 @@ fn find_losses(
     ];
     // A disk that may be needed must not hide one that is known to be needed.
     let known = (known.into_iter().flatten()).min_by_key(|problem| *problem == Problem::Unconfirmed);
+
     let unsettled = subject.find_unsettled(before, &given_up);
     let unsettled = unsettled.filter(|problem| known.is_none() || *problem != Problem::Unconfirmed);
     known.into_iter().chain(unsettled)
@@ -133,17 +148,26 @@ fn find_quorum_loss(
     losses: &Losses,
     transition: &Transition<'_>,
 ) -> Option<Problem> {
-    let (holders, voting, immediate) = (subject.holders(), subject.voting(), losses.immediate());
-    let (all, in_maintenance) = (nodes(&change.next), subject.in_maintenance());
+    let holders = subject.holders();
+    let voting = subject.voting();
+    let immediate = losses.immediate();
+    let all = nodes(&change.next);
+    let in_maintenance = subject.in_maintenance();
+
+    // V6: a node with a permit may stop at any moment, so the transition must not depend on it.
     let mut started = &all - &in_maintenance;
     started.retain(|node| subject.view.default.votes(*node) || is_new(subject.cluster, &change.next, *node));
-    let follows_now = transition.completes(&(&(&voting - &immediate) - &in_maintenance), &started);
+    let staying = &(&voting - &immediate) - &in_maintenance;
+    let follows_now = transition.completes(&staying, &started);
+
     let is_member = |node: &NodeId| subject.cluster.member(*node).is_some();
     let has_failed = |node: &NodeId| is_member(node) && !voting.contains(node) && !subject.view.default.votes(*node);
     // A leader needs no election to replace a member that has failed, so the change then repairs the keyspace.
     if follows_now && subject.log.voting.is_some() && immediate.iter().all(has_failed) {
         return None;
     }
+
+    // R6: a removed node votes until the keyspace has retired it, so it is a loss only if the keyspace cannot follow.
     let lost = |follows: bool| {
         if follows {
             immediate.clone()
@@ -156,15 +180,18 @@ fn find_quorum_loss(
     if let Some(missing) = subject.quorum_needing(&holders, &lost(transition.completes(&remaining, &all))) {
         return Some(Problem::QuorumLost(missing));
     }
+
     // Without a leader, any replica may be needed: one that is down, because one that runs may have lost its data, and a
     // learner, because the next leader may complete a promotion that its predecessor has proposed. If a removed node is
     // added again, the leader may still be following any earlier members of the cluster.
     let is_former_voter = |node: &NodeId| subject.has_voter(*node) && !is_member(node);
     let is_unconfirmed = (losses.disks().iter()).any(|node| subject.log.voting.is_none() || is_former_voter(node));
+
     // Without a leader, the view may lack an unretired configuration that has a former member.
     let is_former = |node: &NodeId| !is_member(node) || subject.present.member(*node).is_none();
     let mut former = subject.log.row.iter().flat_map(unretired_copies).filter(is_former);
     let may_be_needed = subject.log.voting.is_none() && former.any(|node| is_destroyed(subject, change, node));
+
     // M6: a leader adapts to a silent voter without asking `default`, and may then rely on any disk that votes.
     let is_silent = |node| subject.has_voter(node) && !voting.contains(&node);
     let may_adapt = subject.log.goal.as_ref().is_some_and(|goal| goal.adapt)
@@ -172,11 +199,17 @@ fn find_quorum_loss(
         && (&losses.destroyed & &voting)
             .iter()
             .any(|node| subject.has_voter(*node));
-    subject
+
+    let missing = subject
         .current_quorum_needing(&lost(follows_now))
-        .or_else(|| subject.uncertain_quorum(&losses.disks()))
-        .map(Problem::Unavailable)
-        .or((is_unconfirmed || may_be_needed || may_adapt).then_some(Problem::Unconfirmed))
+        .or_else(|| subject.uncertain_quorum(&losses.disks()));
+    if let Some(missing) = missing {
+        Some(Problem::Unavailable(missing))
+    } else if is_unconfirmed || may_be_needed || may_adapt {
+        Some(Problem::Unconfirmed)
+    } else {
+        None
+    }
 }
 
 /// S8: returns the current and former members whose retirement the catalogue has not recorded.
@@ -189,16 +222,22 @@ pub(super) fn assess_placement(subject: &Subject<'_>, rule: &PlacementRule, asse
     let Some(mut row) = subject.log.row.clone() else {
         return;
     };
+
     // The risks of R7 are reported as such, because the administrator accepts them with the placement.
     row.set_placement(PlacementRule {
         accepts_one_disk: true,
         ..rule.clone()
     });
+
     let transition = Transition::predict(subject, &row, subject.cluster);
-    let sealed = subject.log.is_sealed.then_some(FollowError::Sealed);
-    if let Some(error) = transition.error.clone().or(sealed) {
-        return assessment.add(subject.name(), Problem::CannotFollow(error));
+    if let Some(error) = &transition.error {
+        return assessment.add(subject.name(), Problem::CannotFollow(error.clone()));
     }
+    // M13: the leader of a sealed keyspace changes no members, so the move would never finish.
+    if subject.log.is_sealed {
+        return assessment.add(subject.name(), Problem::CannotFollow(FollowError::Sealed));
+    }
+
     subject.compare_tolerance(subject.present, transition.end(), subject.survive(), assessment);
     assessment.plan(subject.name(), subject.present, transition.end());
 }
@@ -210,6 +249,7 @@ pub(super) fn assess_goal(subject: &Subject<'_>, goal: &SurvivalGoal, assessment
         Some(row) => goal.check(Transition::predict(subject, row, subject.cluster).end().members()),
         None => Ok(()),
     };
+
     if let Err(error) = goal.check(subject.present.members()).and_then(check_target) {
         assessment.add(subject.name(), Problem::ImpossibleGoal(error));
     } else if let Some(problem) = subject.find_separation_under(goal) {

@@ -32,6 +32,7 @@ impl Subject<'_> {
         if paths.is_complete() {
             return None;
         }
+
         let voters = self.voters(&self.voting());
         [BTreeSet::new(), self.in_maintenance()]
             .into_iter()
@@ -48,30 +49,37 @@ impl Subject<'_> {
         if self.view.failed_links.is_empty() || self.log.is_deleted() || after.is_same(before) {
             return None;
         }
-        let (voting, none) = (self.voting(), BTreeSet::new());
+
+        let voting = self.voting();
+        let none = BTreeSet::new();
         // Other checks wait for a new member to vote.
         let votes = |node| voting.contains(&node) || self.present.member(node).is_none();
         let links = &self.view.failed_links;
         let separation = find_separation_by(links, [before, after], votes, &self.in_maintenance(), self.log.leader);
-        let [(old_paths, old_voters), (paths, voters)] = [before, after].map(|one| connectivity(links, one, votes));
+        if let Some(between) = separation {
+            return Some(Problem::LinkDown(between));
+        }
+
+        let (old_paths, old_voters) = connectivity(links, before, votes);
+        let (paths, voters) = connectivity(links, after, votes);
         let mut outsiders = self.cluster.members().to_vec();
         outsiders.retain(|member| after.member(member.node).is_none());
+
+        // A failure that is fatal even with all links working is left to `added_risks`.
         let is_newly_fatal = |domain: &FailureDomain| {
             let survives = |paths: &Reachability, voters| paths.tolerance(voters, &none, &outsiders, *domain, 1) > 0;
             survives(&old_paths, &old_voters)
                 && survives(&Reachability::default(), &voters)
                 && !survives(&paths, &voters)
         };
-        separation.map(Problem::LinkDown).or_else(|| {
-            let domain = FailureDomain::ALL.into_iter().find(is_newly_fatal)?;
-            Some(Problem::Weakened(AddedRisk {
-                description: format!(
-                    "the loss of one {domain} would stop elections or writes while links between nodes are down; now it \
-                     would not"
-                ),
-                risk: Risk::outage(domain),
-            }))
-        })
+        let domain = FailureDomain::ALL.into_iter().find(is_newly_fatal)?;
+        Some(Problem::Weakened(AddedRisk {
+            description: format!(
+                "the loss of one {domain} would stop elections or writes while links between nodes are down; now it \
+                 would not"
+            ),
+            risk: Risk::outage(domain),
+        }))
     }
 
     /// Checks whether failed links would stop the log under the quorum system of a goal.
@@ -79,10 +87,13 @@ impl Subject<'_> {
         if self.view.failed_links.is_empty() {
             return None;
         }
-        let (mut goal, mut next) = (goal.clone(), self.present.proposal().clone());
+
+        let mut goal = goal.clone();
+        let mut next = self.present.proposal().clone();
         if goal.home.is_none() && !self.log.home.is_empty() {
             goal.home = Some(self.log.home.clone());
         }
+
         next.system = goal
             .derive(&next.members, &[], Some(self.present.spec()), &self.view.round_trips)
             .ok()?;
@@ -102,15 +113,24 @@ pub(crate) fn find_separation_by(
     if links.is_empty() {
         return None;
     }
-    let [(old_paths, old_voters), (paths, voters)] = [before, after].map(|one| connectivity(links, one, votes));
+
+    let (old_paths, old_voters) = connectivity(links, before, votes);
+    let (paths, voters) = connectivity(links, after, votes);
+
     // M3: a node forwards nothing while its disk is replaced.
     let nodes = before.members().iter().map(|member| member.node);
     let replaced: BTreeSet<NodeId> = nodes
         .filter(|node| votes(*node) && is_new(before, after, *node))
         .collect();
+
     // R1: the old configuration still decides a window of slots, while only the new members may forward.
-    let both = (after.epoch().0 == before.epoch().0 + 1).then(|| [before.clone(), after.clone()]);
-    let transition = both.map(|both| (Reachability::new(links, &both), Voters::new(&both, votes)));
+    let transition = if after.epoch().0 == before.epoch().0 + 1 {
+        let both = [before.clone(), after.clone()];
+        Some((Reachability::new(links, &both), Voters::new(&both, votes)))
+    } else {
+        None
+    };
+
     // R3: the leader needs promises in the new configuration, and may count on a new disk for them.
     let with_new_disks = Voters::new(slice::from_ref(after), |node| {
         votes(node) || is_new(before, after, node)
@@ -124,6 +144,7 @@ pub(crate) fn find_separation_by(
     {
         return Some(link.map(|node| name(&voters, node)));
     }
+
     let stages = [Some((paths, voters)), transition];
     [&none, in_maintenance].into_iter().find_map(|lost| {
         let now = old_paths.capability(&old_voters, lost);
@@ -152,14 +173,13 @@ fn find_separation(
     lost: &BTreeSet<NodeId>,
     leader: Option<NodeId>,
 ) -> Option<[String; 2]> {
-    let after = match (
-        paths.capability(voters, lost),
-        leader.filter(|leader| !lost.contains(leader)),
-    ) {
+    let leader = leader.filter(|leader| !lost.contains(leader));
+    let after = match (paths.capability(voters, lost), leader) {
         // M10: without an election, a better connected node cannot take over.
         (Capability::Commit, Some(leader)) => paths.capability_of(leader, voters, lost).min(Capability::Commit),
         (best, _) => best,
     };
+
     if after >= before.min(Reachability::default().capability(voters, lost)) {
         return None;
     }

@@ -133,6 +133,7 @@ pub fn assess(view: &ClusterView, change: &Change) -> Assessment {
         assessment.add(name, Problem::NoLeader);
         return assessment;
     };
+
     match change {
         Change::Stop(node) => node::assess_stop(&subject, *node, &mut assessment),
         Change::ReplaceDisk(node) => node::assess_new_disk(&subject, *node, &mut assessment),

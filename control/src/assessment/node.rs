@@ -25,9 +25,13 @@ pub(super) fn assess_stop(default: &Subject<'_>, node: NodeId, assessment: &mut 
     };
     let affected = affected_keyspaces(default, node).chain(default.keyspaces().filter(has_old_disk));
     let keyspaces = Vec::from_iter(affected.filter(|keyspace| !keyspace.log.is_deleted()));
+
     let voting =
         |subject: &Subject<'_>| &subject.voting() | &BTreeSet::from_iter(subject.log.votes(node).then_some(node));
     let subjects = || std::iter::once(default).chain(&keyspaces);
+
+    // The check stops at the first log that rejects the permit. It is repeated without that log, so that the refusal
+    // names all of them.
     let mut unrejected: Vec<LogAvailability> = subjects()
         .map(|subject| LogAvailability {
             log: subject.name().to_owned(),
@@ -43,6 +47,8 @@ pub(super) fn assess_stop(default: &Subject<'_>, node: NodeId, assessment: &mut 
         assessment.add(log, problem);
         unrejected.retain(|availability| availability.log != *log);
     }
+
+    // V2 allows the permit if all other voters run, even if the log stops. V8: the permit must name such a log.
     for subject in subjects() {
         if unrejected.iter().any(|availability| availability.log == subject.name())
             && let Some(missing) = subject.quorum_needing(&voting(subject), &BTreeSet::from([node]))
@@ -50,6 +56,7 @@ pub(super) fn assess_stop(default: &Subject<'_>, node: NodeId, assessment: &mut 
             assessment.add(subject.name(), Problem::StopsWithNode(missing.phase));
         }
     }
+
     default.assess_forwarders(&BTreeSet::from([node]), assessment);
 }
 
@@ -62,6 +69,7 @@ pub(super) fn assess_new_disk(default: &Subject<'_>, node: NodeId, assessment: &
         is_learner && keyspace.log.voting.is_none() && !keyspace.log.is_deleted() && !keyspace.is_lost()
     };
     let keyspaces = Vec::from_iter(affected_keyspaces(default, node).chain(default.keyspaces().filter(may_promote)));
+
     for subject in std::iter::once(default).chain(&keyspaces) {
         let lost = subject.quorum_needing(&subject.holders(), &BTreeSet::from([node]));
         let problem = if subject.log.is_deleted() {
@@ -88,12 +96,14 @@ pub(super) fn assess_promotion(default: &Subject<'_>, node: NodeId, next: &Confi
     if default.log.voting.is_none() {
         return assessment.add(default.name(), Problem::NoLeader);
     }
+
     let voters = Voters::new(slice::from_ref(next), |voter| default.log.votes(voter));
     if !voters.unavailable().is_empty()
         && let Some(missing) = MissingQuorum::of(&voters.without(node))
     {
         assessment.add(default.name(), Problem::Unavailable(missing));
     }
+
     let change = Reconfiguration::new(default.name(), next.clone());
     reconfiguration::assess(default, &change, assessment);
 }

@@ -44,11 +44,10 @@ impl MemberVotes<'_> {
     ) -> Option<MissingQuorum> {
         let votes = |node| {
             if is_new(present, next, node) {
-                started
+                started.contains(&node)
             } else {
-                self.voting
+                self.voting.contains(&node)
             }
-            .contains(&node)
         };
         MissingQuorum::of(&Voters::new(slice::from_ref(next), votes))
     }
@@ -63,6 +62,7 @@ impl MemberVotes<'_> {
         let is_new = |node| is_new(present, next, node);
         let votes = |node| !is_new(node) && self.is_available(node);
         let commits = Voters::new(slice::from_ref(next), votes).has_quorum(Phase::Two);
+
         // As in the core, a new disk is assumed to be available for elections, because it cannot start before the change.
         let stops_elections = |counts: &dyn Fn(NodeId) -> bool| {
             Voters::new(slice::from_ref(present), counts).has_quorum(Phase::One)
@@ -72,21 +72,30 @@ impl MemberVotes<'_> {
         let keeps_elections = !stops_elections(&|node| self.is_available(node))
             && !stops_elections(&|node| self.voting.contains(&node))
             && !stops_elections(&|node| self.voting.contains(&node) || self.in_maintenance.contains(&node));
+
         let has_leader = voters(next).any(|member| member.role.leads() && votes(member.node));
+
         // R8: a leader that may no longer lead steps down at once.
-        let may_lead = |node| self.leader.map_or(self.voting.contains(&node), |leader| leader == node);
+        let may_lead = |node| match self.leader {
+            Some(leader) => leader == node,
+            None => self.voting.contains(&node),
+        };
         let stays = |node| !is_new(node) && next.member(node).is_some_and(|member| member.role.leads());
         let may_depose =
             voters(present).any(|member| member.role.leads() && may_lead(member.node) && !stays(member.node));
+
         // A leader that has no commit quorum now cannot be relied on to stay either.
         let is_stable =
             Voters::new(slice::from_ref(present), |node| self.voting.contains(&node)).has_quorum(Phase::Two);
         let keeps_leader = (is_stable && !may_depose && self.has_promises(present, next))
             || Voters::new(slice::from_ref(next), votes).has_quorum(Phase::One)
             || mutated(ControlMutant::ElectionUnassessed);
+
         if commits && has_leader && keeps_leader && keeps_elections {
             return None;
         }
+
+        // An existing member is named first, because a new disk cannot start before the change.
         let missing = voters(next).filter(|member| !votes(member.node) && (has_leader || member.role.leads()));
         missing.map(|member| member.node).min_by_key(|node| is_new(*node))
     }
@@ -99,6 +108,7 @@ impl MemberVotes<'_> {
                 .map(|member| member.node)
                 .filter(|node| !self.is_available(*node)),
         );
+
         let is_quorum = |configuration: &Configuration, promised: u32| {
             let counts = |node| match absent.iter().position(|other| *other == node) {
                 _ if is_new(present, configuration, node) => true,
@@ -107,6 +117,9 @@ impl MemberVotes<'_> {
             };
             Voters::new(slice::from_ref(configuration), counts).has_quorum(Phase::One)
         };
+
+        // Any subset of the absent voters may have promised before it became unavailable. Each bit of `set` stands for
+        // one of them.
         absent.len() <= MAX_ABSENT_VOTERS
             && (0..1 << absent.len()).all(|set| is_quorum(next, set) || !is_quorum(present, set))
     }

@@ -15,13 +15,18 @@ use crate::system_chooser::SystemChooser;
 use crate::view::is_new;
 
 pub(super) fn assess(subject: &Subject<'_>, change: &Reconfiguration, assessment: &mut Assessment) {
-    let (present, next) = (subject.present, &change.next);
-    let survive = subject.survive().filter(|_| !change.ends_goal);
+    let present = subject.present;
+    let next = &change.next;
+    let survive = if change.ends_goal { None } else { subject.survive() };
+
+    // No accepted risk admits these conflicts, so further findings would not help the administrator.
     let conflict = find_goal_conflict(survive, present, next).or_else(|| find_member_conflict(subject, next));
     if let Some(conflict) = conflict {
         return assessment.add(subject.name(), conflict);
     }
+
     subject.compare_tolerance(present, next, survive, assessment);
+
     let votes = MemberVotes {
         leader: subject.log.leader,
         voting: &subject.voting(),
@@ -31,6 +36,9 @@ pub(super) fn assess(subject: &Subject<'_>, change: &Reconfiguration, assessment
     if let Some(problem) = find_disconnection(subject, change).or_else(unready) {
         assessment.add(subject.name(), problem);
     }
+
+    // M1: every keyspace follows the members of `default` (S4), so a change that is safe there can still take a
+    // keyspace's quorum.
     let affects_keyspaces = subject.log.row.is_none() && present.members() != next.members();
     if subject.log.voting.is_none() {
         let problem = if affects_keyspaces {
@@ -59,10 +67,12 @@ pub fn may_affect(row: &Keyspace, present: &Configuration, next: &Configuration,
     if removes_forwarder(links, present, next) {
         return true;
     }
+
     let listed = row.newest();
     // The catalogue does not list the members that a move or a removal has yet to retire.
     let is_moving = row.placement.as_ref().is_some_and(|placement| !placement.met);
     let may_vote = |member: &Member| member.role.votes() && (is_moving || row.allows(&member.region));
+
     next.member_changes(present).iter().any(|(member, _)| {
         listed
             .as_ref()
@@ -88,18 +98,22 @@ fn removes_forwarder(links: &[FailedLink], present: &Configuration, next: &Confi
 fn find_disconnection(subject: &Subject<'_>, change: &Reconfiguration) -> Option<Problem> {
     let mut disconnected = subject.disconnected(&change.unreachable);
     disconnected.retain(|node| !is_new(subject.present, &change.next, *node));
+
     // M3: a running process is disconnected when its replacement starts, which may be before the change is complete.
     let mut lost = subject.voting();
     lost.retain(|node| disconnected.contains(node) || is_new(subject.present, &change.next, *node));
+
     let voters = |nodes: &BTreeSet<NodeId>| Voters::new(slice::from_ref(&change.next), |node| nodes.contains(&node));
     // Peers use the new addresses as soon as the change is chosen, so both configurations need their quorums.
     let missing = |nodes: BTreeSet<NodeId>| {
         MissingQuorum::newly(&voters(&nodes), &voters(&(&nodes - &disconnected)))
             .or_else(|| subject.quorum_needing(&nodes, &lost))
     };
+
     if let Some(missing) = missing(subject.holders()) {
         return Some(Problem::QuorumLost(missing));
     }
+
     let staying = &subject.voting() - &subject.in_maintenance();
     missing(subject.voting())
         .or_else(|| missing(staying))
@@ -114,21 +128,28 @@ fn find_goal_conflict(survive: Option<Survive>, present: &Configuration, next: &
         home: None,
         adapt: false,
     };
+
     if next.members() == present.members() && next.spec() != present.spec() {
         return Some(Problem::UndoneByGoal(goal.survive));
     }
+
     // A change that keeps the quorum system does no harm to a goal that is not in force yet.
     let is_pending = next.spec() == present.spec() && !goal.is_met_by(present);
-    (!is_pending && !goal.is_met_by(next)).then_some(Problem::BreaksGoal(goal.survive))
+    if is_pending || goal.is_met_by(next) {
+        return None;
+    }
+    Some(Problem::BreaksGoal(goal.survive))
 }
 
 /// Checks whether a change of a keyspace conflicts with its placement, or alters a member that its leader would then
 /// restore.
 fn find_member_conflict(subject: &Subject<'_>, next: &Configuration) -> Option<Problem> {
-    let (row, present) = (subject.log.row.as_ref()?, subject.present);
+    let row = subject.log.row.as_ref()?;
+    let present = subject.present;
     if let Some(node) = find_outsider(Some(row), None, present, next) {
         return Some(Problem::OutsidePlacement(node));
     }
+
     // S5: a member that has left the regions is removed by the leader, and keeps its labels until then.
     let is_relabeled = |member: &&Member| {
         present
@@ -139,13 +160,16 @@ fn find_member_conflict(subject: &Subject<'_>, next: &Configuration) -> Option<P
     if let Some(member) = relabeled.find(|member| !row.allows(&member.region)) {
         return Some(Problem::OutsidePlacement(member.node));
     }
+
     let chooser = SystemChooser::of(subject.log, &subject.view.round_trips);
     let followed = chooser.follow(row, next, subject.cluster).ok()?;
+
     // Incarnations are not compared, because the catalogue learns of a new incarnation only after the change.
     let entry = |configuration: &Configuration, node| {
         let member = configuration.member(node)?.clone();
         Some((member.role, member.name, member.region, member.zone, member.address))
     };
+
     let mut nodes = present.members().iter().chain(next.members()).map(|member| member.node);
     nodes
         .find(|node| entry(present, *node) == entry(&followed, *node) && entry(next, *node) != entry(&followed, *node))

@@ -15,16 +15,18 @@ impl Subject<'_> {
         if self.is_settled(pending) || mutated(ControlMutant::UnsettledRemoval) {
             return None;
         }
+
         let is_involved = |node: NodeId| {
             let mut configurations = self.log.configurations.iter().chain(pending.steps());
             configurations.any(|known| known.member(node).is_some())
         };
+        // M14 never delays the repair of a node that is down, because the keyspace may be waiting for that node.
         let mut running = nodes.iter().copied().filter(|node| self.runs(*node));
         let node = running.find(|node| is_involved(*node) && !self.has_released(*node))?;
-        Some(match self.log.voting {
-            Some(_) => Problem::Unsettled(self.cluster.member(node)?.name.clone()),
-            None => Problem::Unconfirmed,
-        })
+        if self.log.voting.is_none() {
+            return Some(Problem::Unconfirmed);
+        }
+        Some(Problem::Unsettled(self.cluster.member(node)?.name.clone()))
     }
 
     /// M14: checks that the keyspace has both quorums without these running nodes, and without the nodes that have left
@@ -33,6 +35,7 @@ impl Subject<'_> {
         if self.log.voting.is_none() || !nodes.iter().any(|node| self.runs(*node) && self.has_voter(*node)) {
             return None;
         }
+
         let mut remaining = &self.voting() - nodes;
         remaining.retain(|node| self.cluster.member(*node).is_some());
         MissingQuorum::of(&self.voters(&remaining)).map(Problem::Unavailable)

@@ -40,18 +40,20 @@ impl<'a> Subject<'a> {
             let Some(current) = self.cluster.member(member.node) else {
                 return self.log.votes(member.node);
             };
+
             let disk = self.log.row.as_ref().and_then(|row| row.disk_of(member));
-            if disk.is_none()
-                && listed
-                    .as_ref()
-                    .is_some_and(|listed| listed.index_of(member.node, member.incarnation).is_some())
-            {
+            let is_listed = listed
+                .as_ref()
+                .is_some_and(|listed| listed.index_of(member.node, member.incarnation).is_some());
+            if disk.is_none() && is_listed {
                 // S1: the member was recorded while its node was not in the cluster, so no disk may start it.
                 return false;
             }
+
             // The view of `default` may be older than the catalogue.
             disk.is_none_or(|disk| disk >= current.incarnation) || mutated(ControlMutant::ReplacedDiskCounted)
         };
+
         self.members().filter(holds).map(|member| member.node).collect()
     }
 
@@ -80,6 +82,7 @@ impl<'a> Subject<'a> {
         if self.has_quorums() {
             return self.voters(nodes);
         }
+
         let may_vote = |node| nodes.contains(&node) || self.cluster.member(node).is_none();
         Voters::new(slice::from_ref(self.present), may_vote)
     }
@@ -117,12 +120,11 @@ impl<'a> Subject<'a> {
     /// Returns a quorum that `nodes` have only together with some of `lost`. Removed members may complete the
     /// quorum now, but cannot be relied on afterwards.
     pub(super) fn quorum_needing(&self, nodes: &BTreeSet<NodeId>, lost: &BTreeSet<NodeId>) -> Option<MissingQuorum> {
-        if !(nodes | &self.possible_holders())
-            .intersection(lost)
-            .any(|node| self.has_voter(*node))
-        {
+        let candidates = nodes | &self.possible_holders();
+        if !candidates.intersection(lost).any(|node| self.has_voter(*node)) {
             return None;
         }
+
         let remaining = nodes - lost;
         // Each configuration also counts by itself: the other one may be retired, or get its quorums, at any moment.
         let needed_by = |configuration| {
@@ -130,6 +132,7 @@ impl<'a> Subject<'a> {
                 |nodes: &BTreeSet<NodeId>| Voters::new(slice::from_ref(configuration), |node| nodes.contains(&node));
             MissingQuorum::newly(&voters(nodes), &voters(&remaining))
         };
+
         MissingQuorum::newly(&self.best_case(nodes), &self.voters(&remaining))
             .or_else(|| self.unretired().find_map(needed_by))
     }
@@ -147,7 +150,10 @@ impl<'a> Subject<'a> {
     pub(super) fn uncertain_quorum(&self, lost: &BTreeSet<NodeId>) -> Option<MissingQuorum> {
         let voting = self.voting();
         let may_vote = |node: &NodeId| self.has_voter(*node) && (voting.contains(node) || !self.commits());
-        MissingQuorum::of(&self.voters(&voting)).filter(|_| lost.iter().any(may_vote))
+        if !lost.iter().any(may_vote) {
+            return None;
+        }
+        MissingQuorum::of(&self.voters(&voting))
     }
 
     /// Checks whether a deleted keyspace could be undeleted without the disks of `lost`. A node that is down may have
@@ -156,6 +162,7 @@ impl<'a> Subject<'a> {
         if let Some(missing) = self.quorum_needing(&self.holders(), lost) {
             return Some(Problem::UndeleteLost(missing));
         }
+
         self.quorum_needing(&(&self.voting() | lost), lost)
             .or_else(|| self.uncertain_quorum(&(lost & &self.holders())))
             .map(Problem::UndeleteUncertain)
@@ -191,6 +198,7 @@ impl<'a> Subject<'a> {
         let voting = self.voting();
         let nodes = self.members().map(|member| member.node);
         let down: Vec<NodeId> = nodes.filter(|node| !voting.contains(node)).collect();
+
         let weakened = added_risks(before, after, &down).into_iter().map(Problem::Weakened);
         for problem in weakened.chain(self.find_link_problem(before, after)) {
             let is_regional =

@@ -47,6 +47,7 @@ impl Assessment {
                 _ => finding.to_string(),
             };
             let temporary = finding.is_temporary() || is_unsettled(&self.findings, &finding.log);
+
             match report.findings.iter_mut().find(|known| known.reason == reason) {
                 Some(known) => {
                     known.keyspaces.push(finding.log.clone());
@@ -60,11 +61,13 @@ impl Assessment {
                 }),
             }
         }
+
         for planned in self.planned.iter().filter(|planned| planned.log != log) {
             let mut changes = Vec::new();
             for (member, member_changes) in planned.after.member_changes(&planned.before) {
                 changes.extend(member_changes.iter().map(|change| format!("{} {change}", member.name)));
             }
+
             match report.following.iter_mut().find(|known| known.changes == changes) {
                 Some(known) => known.keyspaces.push(planned.log.clone()),
                 None => report.following.push(FollowingReport {
@@ -73,6 +76,7 @@ impl Assessment {
                 }),
             }
         }
+
         report
     }
 }

@@ -71,6 +71,8 @@ impl Risk {
     pub fn covering(risks: impl IntoIterator<Item = Risk>) -> Vec<Risk> {
         let mut risks = Vec::from_iter(risks);
         risks.sort_unstable();
+
+        // No risk covers an earlier one, so a single pass in ascending order leaves no redundant entry.
         let mut covering = Vec::new();
         for risk in risks {
             if !risk.is_accepted(&covering) {

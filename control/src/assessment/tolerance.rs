@@ -30,12 +30,14 @@ pub fn added_risks(before: &Configuration, after: &Configuration, down: &[NodeId
             });
         }
     }
+
     if let Some(description) = new_region_risk(before, after) {
         added_risks.push(AddedRisk {
             description,
             risk: Risk::OneRegion,
         });
     }
+
     added_risks.extend(outage_risk(before, after, down));
     added_risks
 }
@@ -45,16 +47,23 @@ pub fn added_risks(before: &Configuration, after: &Configuration, down: &[NodeId
 /// nodes reject such a change themselves (R7).
 #[must_use]
 pub fn new_region_risk(before: &Configuration, after: &Configuration) -> Option<String> {
-    let had_it = !before.hazards_of(FailureDomain::Region).is_empty() || !before.hazards().is_empty();
-    if had_it || !after.hazards().is_empty() {
+    let had_risk = !before.hazards_of(FailureDomain::Region).is_empty() || !before.hazards().is_empty();
+    if had_risk || !after.hazards().is_empty() {
         return None;
     }
+
     let hazards: Vec<String> = after
         .hazards_of(FailureDomain::Region)
         .iter()
         .map(ToString::to_string)
         .collect();
-    (!hazards.is_empty()).then(|| format!("{}. So one region could lose acknowledged writes", hazards.join("; ")))
+    if hazards.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "{}. So one region could lose acknowledged writes",
+        hazards.join("; ")
+    ))
 }
 
 /// Finds the smallest failure domain (node, zone or region) whose loss would stop the log after the change but not
@@ -62,24 +71,24 @@ pub fn new_region_risk(before: &Configuration, after: &Configuration) -> Option<
 fn outage_risk(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Option<AddedRisk> {
     // Removing a failed member does not reduce the present availability.
     let is_leaving = |node: &NodeId| down.contains(node) && after.member(*node).is_none();
-    let there = before
-        .members()
-        .iter()
-        .zip(0_u8..)
-        .filter(|(member, _)| !is_leaving(&member.node));
-    let there: NodeSet = there.map(|(_, index)| index).collect();
+    let indexed = before.members().iter().zip(0_u8..);
+    let remaining: NodeSet = indexed
+        .filter(|(member, _)| !is_leaving(&member.node))
+        .map(|(_, index)| index)
+        .collect();
+
     let stops = |domain: FailureDomain| {
-        let phases = [(Phase::One, "elections"), (Phase::Two, "writes")].into_iter();
-        let worse: Vec<&str> = phases
-            .filter(|(phase, _)| {
-                let now = before.slack(*phase, domain, there);
-                let then = after.slack(*phase, domain, after.universe());
-                matches!((now, then), (Ok(Some(1..)), Ok(Some(0) | None)))
-            })
-            .map(|(_, what)| what)
-            .collect();
-        (!worse.is_empty()).then(|| (domain, worse.join(" and ")))
+        let mut stopped = Vec::new();
+        for (phase, operations) in [(Phase::One, "elections"), (Phase::Two, "writes")] {
+            let slack_before = before.slack(phase, domain, remaining);
+            let slack_after = after.slack(phase, domain, after.universe());
+            if matches!((slack_before, slack_after), (Ok(Some(1..)), Ok(Some(0) | None))) {
+                stopped.push(operations);
+            }
+        }
+        (!stopped.is_empty()).then(|| (domain, stopped.join(" and ")))
     };
+
     let (domain, what) = FailureDomain::ALL.into_iter().find_map(stops)?;
     Some(AddedRisk {
         description: format!(
@@ -95,6 +104,7 @@ fn outage_risk(before: &Configuration, after: &Configuration, down: &[NodeId]) -
 fn critical_units(configuration: &Configuration, domain: FailureDomain) -> String {
     let units = configuration.units(domain);
     let tolerances = Phase::BOTH.map(|phase| configuration.tolerance(phase, domain));
+
     let mut fatal: Vec<usize> = Vec::new();
     for tolerance in tolerances.into_iter().flatten() {
         for set in tolerance.fatal.into_iter().flatten() {
@@ -105,10 +115,12 @@ fn critical_units(configuration: &Configuration, domain: FailureDomain) -> Strin
             }
         }
     }
+
     fatal.sort_unstable();
     if fatal.is_empty() || fatal.len() == units.len() {
         return String::new();
     }
+
     let names: Vec<&str> = fatal.iter().map(|unit| units[*unit].name.as_str()).collect();
     format!(" ({})", names.join(" or "))
 }
