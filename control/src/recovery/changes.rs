@@ -39,22 +39,31 @@ impl LogChanges {
     /// follows these demotions and then the rejoin.
     fn derive(&self, earlier: &Configuration, present: &Configuration, chooser: &SystemChooser) -> bool {
         let mut members = earlier.members().to_vec();
-        let demoted = members
-            .iter_mut()
-            .filter(|member| self.demoted.contains_key(&member.node));
-        demoted.for_each(|member| member.role = Role::Learner);
-        let reduced = chooser.with_members(earlier, members);
-        !self.demoted.is_empty()
-            && reduced
-                .is_ok_and(|reduced| reduced.spec() == present.spec() || chooser.is_derived_from(present, &reduced))
+        for member in &mut members {
+            if self.demoted.contains_key(&member.node) {
+                member.role = Role::Learner;
+            }
+        }
+
+        let Ok(reduced) = chooser.with_members(earlier, members) else {
+            return false;
+        };
+        !self.demoted.is_empty() && (reduced.spec() == present.spec() || chooser.is_derived_from(present, &reduced))
     }
 }
 
 impl RecoveryRecord {
     /// Returns the changes of a log that are not undone yet.
     pub(super) fn pending_changes(&self, log: u64) -> Option<(&LogRecord, LogChanges)> {
-        let before = self.logs.get(&log).filter(|_| self.awaits_rejoin(log))?;
-        let (mut changes, progress) = (self.changes(before), &self.progress);
+        let before = self.logs.get(&log)?;
+        if !self.awaits_rejoin(log) {
+            return None;
+        }
+
+        // R21: undoing a change twice would revert what an administrator has decided since. The number of a removed
+        // node may belong to another node now.
+        let mut changes = self.changes(before);
+        let progress = &self.progress;
         changes
             .demoted
             .retain(|node, _| !progress.removed.contains(node) && !progress.has_restored(log, *node));
@@ -64,22 +73,24 @@ impl RecoveryRecord {
 
     /// Returns all changes of a log. Release 0.5 has recorded only the state before them.
     fn changes(&self, before: &LogRecord) -> LogChanges {
-        before.changes.clone().unwrap_or_else(|| {
-            let is_lost = |node| self.lost.iter().any(|lost| lost.node == node);
-            let had_leader = before.roles.iter().any(|(node, role)| role.leads() && !is_lost(*node));
-            let mut changes = LogChanges {
-                replaces_system: true,
-                ..LogChanges::default()
-            };
-            for &(node, role) in &before.roles {
-                if is_lost(node) {
-                    changes.assign(node, role, Role::Learner);
-                } else if !had_leader {
-                    changes.assign(node, role, Role::Voter);
-                }
+        if let Some(changes) = &before.changes {
+            return changes.clone();
+        }
+
+        let is_lost = |node| self.lost.iter().any(|lost| lost.node == node);
+        let had_leader = before.roles.iter().any(|(node, role)| role.leads() && !is_lost(*node));
+        let mut changes = LogChanges {
+            replaces_system: true,
+            ..LogChanges::default()
+        };
+        for &(node, role) in &before.roles {
+            if is_lost(node) {
+                changes.assign(node, role, Role::Learner);
+            } else if !had_leader {
+                changes.assign(node, role, Role::Voter);
             }
-            changes
-        })
+        }
+        changes
     }
 
     /// Returns whether no lost voter of a log was removed. Its number may belong to another node now.
@@ -103,18 +114,22 @@ impl RecoveryRecord {
         if is_decided || !self.keeps_voters(before) || voters(members) != before.voters() {
             return None;
         }
+
         let proposal = Proposal {
             system: before.system.parse().ok()?,
             members: members.to_vec(),
             ..present.proposal().clone()
         };
         let earlier = present.followed_by(proposal).ok()?;
+
         // A new home does not accept a risk that the earlier system was free of.
         let has_moved = changes.home.as_ref().is_some_and(|recorded| recorded != home);
         let adds_risk = |kept: Configuration| new_region_risk(&earlier, &kept).is_some();
         if has_moved && !chooser.with_members(present, members.to_vec()).is_ok_and(adds_risk) {
             return None;
         }
+
+        // R21: a system that the recovery has not caused is an administrator's choice, and stays.
         let is_provisional = (changes.replaces_system && *present.spec() == SystemSpec::Majority)
             || (!before.is_sealed && changes.derive(&earlier, present, chooser));
         is_provisional.then_some(earlier)
@@ -126,13 +141,13 @@ impl RecoveryRecord {
         let Some((before, pending)) = self.pending_changes(log) else {
             return;
         };
-        let (changes, mut members) = (next.changes.get_or_insert_default(), present.members().to_vec());
+
+        let changes = next.changes.get_or_insert_default();
+        let mut members = present.members().to_vec();
         for Member { node, role, .. } in &mut members {
             // A keyspace promotes a node by itself, so that is no decision of an administrator.
-            if let Some(&earlier) = pending
-                .demoted
-                .get(node)
-                .filter(|_| !role.votes() || log != self.cluster_id)
+            if let Some(&earlier) = pending.demoted.get(node)
+                && (!role.votes() || log != self.cluster_id)
             {
                 *role = earlier;
                 match changes.promoted.get_mut(node) {
@@ -140,24 +155,23 @@ impl RecoveryRecord {
                     None => _ = changes.demoted.insert(*node, earlier),
                 }
             }
-            if let Some(&earlier) = pending
-                .promoted
-                .get(node)
-                .filter(|_| *role == Role::Voter && self.keeps_voters(before))
+
+            if let Some(&earlier) = pending.promoted.get(node)
+                && *role == Role::Voter
+                && self.keeps_voters(before)
             {
                 *role = earlier;
                 changes.promoted.insert(*node, earlier);
             }
         }
         next.roles = members.iter().map(|member| (member.node, member.role)).collect();
+
         let chooser = SystemChooser {
             home: changes.home.clone().or(pending.home).unwrap_or_default(),
             ..SystemChooser::default()
         };
-        if self
-            .with_earlier_system(before, present, &members, &chooser.home, &chooser)
-            .is_some()
-        {
+        let earlier = self.with_earlier_system(before, present, &members, &chooser.home, &chooser);
+        if earlier.is_some() {
             next.system.clone_from(&before.system);
             changes.replaces_system |= pending.replaces_system;
         }

@@ -148,16 +148,25 @@ impl Coordinator {
             is_dry_run,
             ..
         } = self.order;
+
         let (stage, step) = match std::mem::replace(&mut self.stage, Stage::Start) {
             Stage::Start => (Stage::Surveying, self.to_all(&Request::Survey(lost.clone()))),
             Stage::Surveying => {
                 let survey = Survey::new(cluster_id, reports, lost)?;
-                if let Some(earlier) = survey.unreleased().filter(|_| !is_dry_run) {
+                // R16: a survivor that has missed the release still keeps its logs sealed, so they would look broken.
+                if !is_dry_run && let Some(earlier) = survey.unreleased() {
                     return Ok(self.to_all(&Request::Advance(earlier, RecoveryPhase::Finished)));
                 }
-                let (logs, predecessor) = (survey.broken_logs(), survey.latest.map(RecoveryRecord::id));
+
+                let logs = survey.broken_logs();
+                let predecessor = survey.latest.map(RecoveryRecord::id);
                 let outcome = self.plan(&survey, &logs)?;
-                self.space_check = outcome.is_needed.then(|| SpaceCheck::new(reports, &outcome.keyspaces));
+                self.space_check = if outcome.is_needed {
+                    Some(SpaceCheck::new(reports, &outcome.keyspaces))
+                } else {
+                    None
+                };
+
                 if is_dry_run || !outcome.is_needed {
                     (Stage::Executing(VecDeque::new()), Step::Done(outcome.into()))
                 } else {
@@ -166,14 +175,17 @@ impl Coordinator {
                 }
             }
             Stage::Sealing { mut logs, predecessor } => {
+                // R13: only reports from after the seal count, because a replica may have voted since the survey.
                 let survey = Survey::new(cluster_id, reports, lost)?;
                 if survey.latest.map(RecoveryRecord::id) != predecessor {
                     return Err(RecoveryError::Concurrent);
                 }
+
                 // Running replicas report at different times, so one may have looked outdated (R19).
                 logs.retain(|log| survey.cannot_restart(*log));
                 let lease = survey.summaries().map(|replica| replica.lease).max();
-                self.stage = Stage::Executing(self.steps(self.plan(&survey, &logs)?, lease.unwrap_or_default()));
+                let outcome = self.plan(&survey, &logs)?;
+                self.stage = Stage::Executing(self.steps(outcome, lease.unwrap_or_default()));
                 return self.advance(reports);
             }
             Stage::Executing(mut steps) => {
@@ -181,28 +193,31 @@ impl Coordinator {
                 (Stage::Executing(steps), step)
             }
         };
+
         self.stage = stage;
         Ok(step)
     }
 
     fn plan(&self, survey: &Survey, broken: &BTreeSet<u64>) -> Result<RecoveryOutcome, RecoveryError> {
         let keyspaces = survey.plan(self.order.attempt, broken)?;
-        let is_needed = survey
+
+        // R15: an unfinished attempt keeps its logs sealed until another one finishes.
+        let is_unfinished = survey
             .latest
-            .is_some_and(|latest| latest.phase == RecoveryPhase::Installing)
-            || keyspaces
-                .iter()
-                .any(|log| !log.installations.is_empty() || log.demoting_leader.is_some());
-        let risks = BTreeSet::from_iter(
-            keyspaces
-                .iter()
-                .filter(|_| is_needed)
-                .filter_map(|log| log.verdict.risk()),
-        );
+            .is_some_and(|latest| latest.phase == RecoveryPhase::Installing);
+        let has_work = |log: &KeyspaceOutcome| !log.installations.is_empty() || log.demoting_leader.is_some();
+        let is_needed = is_unfinished || keyspaces.iter().any(has_work);
+
+        let mut risks = BTreeSet::new();
+        if is_needed {
+            risks.extend(keyspaces.iter().filter_map(|log| log.verdict.risk()));
+        }
         let risks = Vec::from_iter(risks);
+
         if !self.order.is_dry_run && !risks.iter().all(|risk| self.order.accept.contains(risk)) {
             return Err(RecoveryError::UnacceptedRisks(risks));
         }
+
         let record = if is_needed {
             Some(survey.record(self.order.attempt, &keyspaces))
         } else {
@@ -219,9 +234,17 @@ impl Coordinator {
     /// Returns the steps that follow the seal.
     fn steps(&self, outcome: RecoveryOutcome, lease: Duration) -> VecDeque<Step> {
         let attempt = self.order.attempt;
-        let Some(record) = outcome.record.clone().filter(|_| outcome.is_needed) else {
-            return [self.to_all(&Request::Unseal(attempt)), Step::Done(outcome.into())].into();
+        let record = match &outcome.record {
+            Some(record) if outcome.is_needed => record.clone(),
+            _ => return [self.to_all(&Request::Unseal(attempt)), Step::Done(outcome.into())].into(),
         };
+        assert!(
+            record.id() == attempt && record.phase == RecoveryPhase::Installing,
+            "R14: attempt {attempt} fences with the record of {} in phase {:?}",
+            record.id(),
+            record.phase
+        );
+
         let mut writes = BTreeMap::<NodeId, BTreeMap<u64, Installation>>::new();
         for keyspace in &outcome.keyspaces {
             for (node, installation) in &keyspace.installations {
@@ -234,23 +257,25 @@ impl Coordinator {
         if mutated(ControlMutant::RecoveryReleasesEarly) {
             writes = writes.pop_first().into_iter().collect();
         }
-        // The margin covers the drift of the coordinator's clock.
+
+        // R16: a lost leader may serve reads until the leases that the survivors have granted expire, and would miss
+        // new writes. The margin covers the drift of the coordinator's clock.
         let wait = if mutated(ControlMutant::RecoveryIgnoresLeases) {
             Duration::ZERO
         } else {
             lease + lease / 4
         };
+
         // R14: one survivor at a time, so that two attempts cannot each store their record on some of them.
         let fence = |node: &NodeId| Step::Send([(*node, Request::Fence(record.clone().into()))].into());
         let mut steps = VecDeque::from_iter(self.order.survivors.iter().map(fence));
+
+        let installs = writes
+            .into_iter()
+            .map(|(node, logs)| (node, Request::Install(attempt, logs)));
         steps.extend([
             Step::Wait(wait),
-            Step::Send(
-                writes
-                    .into_iter()
-                    .map(|(node, logs)| (node, Request::Install(attempt, logs)))
-                    .collect(),
-            ),
+            Step::Send(installs.collect()),
             self.to_all(&Request::Advance(attempt, RecoveryPhase::Finished)),
             Step::Done(outcome.into()),
         ]);
@@ -258,12 +283,7 @@ impl Coordinator {
     }
 
     fn to_all(&self, request: &Request) -> Step {
-        Step::Send(
-            self.order
-                .survivors
-                .iter()
-                .map(|node| (*node, request.clone()))
-                .collect(),
-        )
+        let survivors = self.order.survivors.iter();
+        Step::Send(survivors.map(|node| (*node, request.clone())).collect())
     }
 }

@@ -30,7 +30,10 @@ impl<T: Encoded> Encoded for Option<T> {
     }
 
     fn from_raw(raw: Self::Raw) -> Option<Self> {
-        raw.map_or(Some(None), |raw| T::from_raw(raw).map(Some))
+        match raw {
+            Some(raw) => T::from_raw(raw).map(Some),
+            None => Some(None),
+        }
     }
 }
 

@@ -83,7 +83,9 @@ impl<'r> Lineage<'r> {
     pub fn of(disks: &[DiskRecord<'r>]) -> Result<Lineage<'r>, MixedLineageError> {
         let records = disks.iter().filter_map(|disk| disk.record);
         let latest = records.max_by_key(|record| (record.generation.len(), record.phase));
+        // R19: disks from both sides of a recovery may have different chosen values in the same slot.
         check_same_side(disks, |disk| disk.has_taken_part(latest))?;
+
         let mut lineage = Lineage::Current(latest);
         for fence in disks.iter().filter_map(|disk| disk.fenced_by) {
             // Release 0.5 does not keep the own record of a disk that it fences.
@@ -134,6 +136,7 @@ impl Survivor {
         let mut remembered = all.iter().flat_map(|peer| &peer.peer_watermarks);
         let is_outdated = remembered.any(|(member, known)| *member == self.member && !self.watermark.covers(*known));
         let unfinished = lineage.latest().and_then(|latest| latest.unfinished(log));
+
         if lineage == Lineage::Excluded && !mutated(ControlMutant::RecoveryTrustsExcluded) {
             Some(DiskDefect::Excluded)
         } else if self.is_damaged && !mutated(ControlMutant::RecoveryTrustsDamage) {

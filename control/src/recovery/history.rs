@@ -39,8 +39,8 @@ impl ConfigurationHistory {
         let (epoch, (_, configuration)) = self.known.iter().rfind(|(_, (from, _))| *from <= slot)?;
         let next = self.known.range(Epoch(epoch.0 + 1)..).next();
         // If the next epoch is missing, it may have begun before `slot`.
-        let sure = next.is_none_or(|(later, _)| later.0 == epoch.0 + 1);
-        sure.then_some(configuration)
+        let is_certain = next.is_none_or(|(later, _)| later.0 == epoch.0 + 1);
+        is_certain.then_some(configuration)
     }
 
     /// Returns the configurations that govern `slot` or later slots, oldest first, each with the first slot that it

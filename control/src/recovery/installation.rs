@@ -57,10 +57,13 @@ impl Installation {
     /// Returns the atomic write of `attempt` for `values`, which were copied from the slot `from` on.
     #[must_use]
     pub fn page_records(&self, attempt: u64, from: Slot, mut values: Vec<Value>) -> Vec<Record> {
+        // R20: the lost nodes may have used these revisions for other commands. The jump is a part of the slot's batch,
+        // so no crash can leave the uncertain commands without it.
         let index = self.skip_revisions_at.and_then(|slot| slot.checked_sub(from.0));
         if let Some(Value::Commands(batch)) = index.and_then(|index| values.get_mut(index as usize)) {
             *batch = RecoveryCommand::skip_revisions_before(attempt, RecoveryCommand::REVISION_JUMP.into(), batch);
         }
+
         let mut records = chosen_records(from, values);
         records.extend(self.trimmed_configurations.clone().map(Record::Configurations));
         records
@@ -71,6 +74,7 @@ impl Installation {
     pub fn final_records(&self) -> Vec<Record> {
         let end = self.configurations.newest_from();
         let first = self.entries.keys().next().copied().unwrap_or(end);
+
         let value = |slot| {
             self.entries
                 .get(&Slot(slot))

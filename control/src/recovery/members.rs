@@ -33,11 +33,12 @@ pub fn demote_lost(
     survivors: &BTreeSet<NodeId>,
 ) -> Result<Option<Configuration>, ConfigurationErrors> {
     let voters = Voters::new(slice::from_ref(present), |node| survivors.contains(&node));
+    if voters.missing_quorum().is_none() {
+        return Ok(None);
+    }
+
     let members = with_survivors_voting(present, |member| survivors.contains(&member.node));
-    voters
-        .missing_quorum()
-        .map(|_| majority_of(present, members))
-        .transpose()
+    majority_of(present, members).map(Some)
 }
 
 /// Returns the change of `default` that gives these fenced nodes new incarnations. It needs no assessment, because their
@@ -47,12 +48,10 @@ pub fn demote_lost(
 /// Fails if the result is invalid.
 pub fn readmit(present: &Configuration, nodes: &BTreeSet<NodeId>) -> Result<Configuration, ConfigurationErrors> {
     let mut proposal = present.proposal().clone();
-    for member in proposal
-        .members
-        .iter_mut()
-        .filter(|member| nodes.contains(&member.node))
-    {
-        member.incarnation = present.next_incarnation(member.node);
+    for member in &mut proposal.members {
+        if nodes.contains(&member.node) {
+            member.incarnation = present.next_incarnation(member.node);
+        }
     }
     present.followed_by(proposal)
 }

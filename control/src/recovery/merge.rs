@@ -50,10 +50,12 @@ impl LogMerge {
             // A7: only chosen slots are trimmed, so a missing vote there proves nothing.
             survivor.chosen = survivor.chosen.max(survivor.trimmed);
         }
+
         let mut history = ConfigurationHistory::new(genesis);
         for known in survivors.iter().filter_map(|survivor| survivor.configurations.as_ref()) {
             history.learn(known);
         }
+
         let unfinished = lineage.latest().and_then(|latest| latest.unfinished(log));
         LogMerge {
             defects: Vec::from_iter(survivors.iter().map(|disk| disk.find_defect(&survivors, log, lineage))),
@@ -97,6 +99,7 @@ impl LogMerge {
                 .into_iter()
                 .all(|phase| can_lead(configuration, phase, survives))
         };
+
         self.history
             .since(self.chosen().next())
             .all(|(_, known)| can_work(known))
@@ -121,7 +124,8 @@ impl LogMerge {
     /// # Errors
     /// Fails if the entries contradict each other.
     pub fn decide_next(&mut self, entries: &[Option<JournalEntry>]) -> Result<SlotOutcome, ContradictionError> {
-        let (slot, configuration) = (self.next, self.history.for_slot(self.next));
+        let slot = self.next;
+        let configuration = self.history.for_slot(self.next);
         let entries = self.survivors.iter().zip(entries).map(|(survivor, entry)| DiskEntry {
             node: survivor.member.node,
             index: configuration.and_then(|known| known.index_of(survivor.member.node, survivor.member.incarnation)),
@@ -129,18 +133,27 @@ impl LogMerge {
             logged: entry.clone(),
         });
         let outcome = slot::decide(configuration, &Vec::from_iter(entries))?;
-        self.verdict = self.verdict.or_else(|| match outcome {
-            SlotOutcome::Chosen(_) => None,
-            SlotOutcome::Adopted { .. } if self.sees_every_quorum() || mutated(ControlMutant::RecoveryTrustsVotes) => {
-                None
+
+        // R11: the first slot that is empty or uncertain settles the verdict. An adopted vote is certain only if the
+        // lost members cannot have chosen another value by themselves.
+        if self.verdict.is_none() {
+            let is_certain = match outcome {
+                SlotOutcome::Chosen(_) => true,
+                SlotOutcome::Adopted { .. } => self.sees_every_quorum() || mutated(ControlMutant::RecoveryTrustsVotes),
+                SlotOutcome::Lost | SlotOutcome::Unknown => false,
+            };
+            if !is_certain {
+                self.verdict = Some(self.verdict());
             }
-            _ => Some(self.verdict()),
-        });
+        }
+
+        // R1: a change determines the quorums of later slots, even if no survivor has recorded it as chosen.
         if let Some(Value::Reconfigure(change)) = outcome.value()
             && !mutated(ControlMutant::RecoveryIgnoresChange)
         {
             self.history.apply_change(slot, change);
         }
+
         self.next = slot.next();
         Ok(outcome)
     }
@@ -148,27 +161,32 @@ impl LogMerge {
     /// Returns the verdict, provided that no survivor has an entry in the next slot.
     #[must_use]
     pub fn verdict(&self) -> LossVerdict {
-        self.verdict.unwrap_or_else(|| {
-            if self.sees_every_quorum() {
-                LossVerdict::NoLoss
-            } else {
-                LossVerdict::PossibleLossAfter(Slot(self.next.0 - 1))
-            }
-        })
+        match self.verdict {
+            Some(verdict) => verdict,
+            None if self.sees_every_quorum() => LossVerdict::NoLoss,
+            None => LossVerdict::PossibleLossAfter(Slot(self.next.0 - 1)),
+        }
     }
 
     /// R11: returns whether every phase-2 quorum of the next slot has a survivor that would still have its vote. A
     /// survivor may have trimmed the slots of its chosen prefix.
     fn sees_every_quorum(&self) -> bool {
+        // Phase 2 chooses a value. With flexible quorums, members that cannot elect a leader may still commit.
         let phase = if mutated(ControlMutant::RecoveryCountsPhaseOne) {
             Phase::One
         } else {
             Phase::Two
         };
-        let configuration = self.history.for_slot(self.next).filter(|_| self.next > self.chosen());
-        configuration.is_some_and(|known| {
-            !Voters::new(slice::from_ref(known), |node| !self.has_votes_of(known, node)).has_quorum(phase)
-        })
+
+        if self.next <= self.chosen() {
+            return false;
+        }
+        let Some(known) = self.history.for_slot(self.next) else {
+            return false;
+        };
+
+        let lost = Voters::new(slice::from_ref(known), |node| !self.has_votes_of(known, node));
+        !lost.has_quorum(phase)
     }
 
     /// Returns whether a disk that is evidence remains of this member of `configuration`.

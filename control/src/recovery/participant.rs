@@ -53,16 +53,25 @@ impl Participant {
     /// Returns the ID of that recovery, or 0 if there was none.
     #[must_use]
     pub fn generation(&self) -> u64 {
-        let record = self.record().filter(|_| !mutated(ControlMutant::RecoveryUnfenced));
-        record.map_or(0, RecoveryRecord::id)
+        match self.record() {
+            Some(record) if !mutated(ControlMutant::RecoveryUnfenced) => record.id(),
+            _ => 0,
+        }
     }
 
     /// R13, R16: returns whether the core of this log must not run.
     #[must_use]
     pub fn is_sealed(&self, log: u64) -> bool {
-        let record = self.record().filter(|_| !mutated(ControlMutant::RecoverySealVolatile));
-        record.is_some_and(|record| record.unfinished(log).is_some())
-            || self.seal.as_ref().is_some_and(|(_, logs)| logs.contains(&log))
+        // R16: the stored record outlasts a restart. Otherwise this node could run the log while another survivor still
+        // lacks its new entries.
+        if let Some(record) = self.record()
+            && !mutated(ControlMutant::RecoverySealVolatile)
+            && record.unfinished(log).is_some()
+        {
+            return true;
+        }
+
+        self.seal.as_ref().is_some_and(|(_, logs)| logs.contains(&log))
     }
 
     /// Stops these logs for an attempt, and ends any earlier attempt.
@@ -95,8 +104,10 @@ impl Participant {
     /// R13: fails unless the attempt has held the seal since its report.
     pub fn check_installing(&self, attempt: u64, log: u64) -> Result<(), SupersededError> {
         let is_sealed = self.record().is_some_and(|record| record.unfinished(log).is_some());
-        let is_allowed = is_sealed && self.is_held_by(attempt) && self.has_record_of(attempt);
-        is_allowed.then_some(()).ok_or(SupersededError)
+        if !is_sealed || !self.is_held_by(attempt) || !self.has_record_of(attempt) {
+            return Err(SupersededError);
+        }
+        Ok(())
     }
 
     /// Records that a recovery has reached `phase`.
@@ -106,9 +117,12 @@ impl Participant {
     pub fn advance(&mut self, attempt: u64, phase: RecoveryPhase) -> Result<(), SupersededError> {
         let record = self.record.as_mut().filter(|record| record.id() == attempt);
         let record = record.ok_or(SupersededError)?;
+
+        // Peers report their phases in any order, and a late one must not seal the logs again.
         record.phase = record.phase.max(phase);
-        self.seal
-            .take_if(|(holder, _)| *holder == attempt && phase > RecoveryPhase::Installing);
+        if phase > RecoveryPhase::Installing {
+            self.seal.take_if(|(holder, _)| *holder == attempt);
+        }
         Ok(())
     }
 
@@ -127,10 +141,12 @@ impl Participant {
         {
             return PeerRecordEffect::Continue;
         }
+
         // An unfinished attempt decides nothing: the cluster may have healed without the nodes that it has reached.
         if peer.phase == RecoveryPhase::Installing {
             return PeerRecordEffect::Continue;
         }
+
         if let Some(own) = self.record().filter(|own| own.is_rival_of(peer)) {
             // Of two rivals with a common survivor, at most one can finish.
             let is_abandoned = own.phase == RecoveryPhase::Installing && peer.shares_survivor_with(own);
@@ -140,10 +156,12 @@ impl Participant {
                 PeerRecordEffect::Diverged
             };
         }
+
         // A survivor that lacks the record runs on an outdated copy of its disk, so it is fenced too.
         if !is_empty || peer.excludes(disk.node, disk.incarnation) {
             return PeerRecordEffect::Fenced;
         }
+
         self.record = Some(peer.clone());
         PeerRecordEffect::Continue
     }

@@ -73,6 +73,7 @@ impl<'r> LogReplicas<'r> {
             lineage,
             all,
         };
+
         let is_usable = replicas.all.iter().any(|replica| replicas.is_complete(replica))
             && !replicas.all.iter().all(|replica| replica.is_empty());
         is_usable.then_some(replicas)
@@ -95,29 +96,40 @@ impl<'r> LogReplicas<'r> {
         let leader = self.all.iter().find(|replica| replica.is_leading)?;
         let can_change = pending_changes(self.configurations.newest(), leader.proposed_configurations())
             .all(|next| Phase::BOTH.into_iter().all(|phase| self.can_lead(next, phase)));
-        (can_change && self.have_quorum(Phase::Two)).then_some(leader.member.node)
+        if !can_change || !self.have_quorum(Phase::Two) {
+            return None;
+        }
+        Some(leader.member.node)
     }
 
     /// R11, R12: decides the slots after the chosen prefix, up to the first one for which no replica has an entry.
     pub(super) fn merge(&self) -> Result<KeptLog, ContradictionError> {
-        let (mut merge, mut first_uncertain) = (self.begin_merge(), None);
-        let (mut configurations, mut votes) = (self.configurations.clone(), Vec::<SlotSource>::new());
+        let mut merge = self.begin_merge();
+        let mut first_uncertain = None;
+        let mut configurations = self.configurations.clone();
+        let mut votes = Vec::<SlotSource>::new();
+
         loop {
             let slot = merge.next_slot();
             let entries = Vec::from_iter(self.all.iter().map(|replica| replica.entries.get(&slot).cloned()));
             let outcome = merge.decide_next(&entries)?;
+
             let has_value = |entry: &Option<JournalEntry>| {
                 entry
                     .as_ref()
                     .is_some_and(|entry| Some(entry.value()) == outcome.value())
             };
-            let holder = entries
-                .iter()
-                .position(has_value)
-                .filter(|_| !mutated(ControlMutant::RecoveryDropsVotes));
-            let Some(node) = holder.map(|index| self.all[index].member.node) else {
-                break;
+            let node = match entries.iter().position(has_value) {
+                Some(index) if !mutated(ControlMutant::RecoveryDropsVotes) => self.all[index].member.node,
+                _ => break,
             };
+
+            // The kept votes are written as chosen, and a chosen prefix has no gap.
+            let end = votes.last().map_or(self.chosen, |last| last.to);
+            assert!(
+                slot == end.next(),
+                "R12: slot {slot} does not follow the kept log, which ends at {end}"
+            );
             match votes.last_mut() {
                 Some(last) if last.node == node => last.to = slot,
                 _ => votes.push(SlotSource {
@@ -126,6 +138,7 @@ impl<'r> LogReplicas<'r> {
                     to: slot,
                 }),
             }
+
             match outcome.value() {
                 // R2: a change that is rejected has no effect.
                 Some(Value::Reconfigure(change)) => _ = configurations.apply_change(slot, change),
@@ -133,17 +146,17 @@ impl<'r> LogReplicas<'r> {
                 _ => {}
             }
         }
+
         let verdict = match merge.verdict() {
             LossVerdict::NoLoss => KeyspaceVerdict::NoLoss,
-            LossVerdict::PossibleLossAfter(_) => KeyspaceVerdict::PossibleLoss {
-                after_revision: self
-                    .all
-                    .iter()
-                    .map(|replica| replica.revision)
-                    .max()
-                    .unwrap_or_default(),
-            },
+            LossVerdict::PossibleLossAfter(_) => {
+                let revisions = self.all.iter().map(|replica| replica.revision);
+                KeyspaceVerdict::PossibleLoss {
+                    after_revision: revisions.max().unwrap_or_default(),
+                }
+            }
         };
+
         let defects = self.all.iter().zip(merge.defects());
         Ok(KeptLog {
             verdict,
@@ -163,28 +176,37 @@ impl<'r> LogReplicas<'r> {
         next: &Continuation,
     ) -> Result<(Configuration, Vec<(NodeId, Installation)>), ConfigurationErrors> {
         let id = RecoveryCommand::id(next.attempt);
-        let mark = Batch::pack([&Command {
+        let marker = Batch::pack([&Command {
             id,
             payload: next.command.encode(),
         }]);
         let first = kept.votes.last().map_or(self.chosen, |source| source.to).next();
-        let mut entries = BTreeMap::from([(first, JournalEntry::Learned(Value::Commands(mark)))]);
+        let mut entries = BTreeMap::from([(first, JournalEntry::Learned(Value::Commands(marker)))]);
+
+        // L3 iii: no-ops replace every later vote, which the next leader would otherwise propose again.
         let last_vote = self
             .all
             .iter()
             .filter_map(|replica| replica.entries.keys().next_back().copied());
         let after_votes = last_vote.fold(first, Slot::max).next();
+
+        // R17: a log rejects an epoch that is older than the one it has recorded (S4), so the epochs that were lost are
+        // passed, one change at a time (R2).
         let mut configurations = kept.configurations.clone();
         let last_epoch = configurations.newest().epoch().0.max(next.referenced_epoch) + 1;
         while configurations.newest().epoch().0 < last_epoch {
-            let (present, slot) = (configurations.newest(), after_votes.max(configurations.newest_from()));
+            let present = configurations.newest();
+            let slot = after_votes.max(configurations.newest_from());
             let configuration = majority_of(present, self.members(present, next.replaceable))?;
             let change = Box::new(ConfigChange { id, configuration });
             configurations
                 .apply_change(slot, &change)
                 .expect("R2: the change follows the configuration in force");
-            entries.insert(slot, JournalEntry::Learned(Value::Reconfigure(change)));
+
+            let replaced = entries.insert(slot, JournalEntry::Learned(Value::Reconfigure(change)));
+            assert!(replaced.is_none(), "the plan has two entries for slot {slot}");
         }
+
         let skips = next.can_skip_revisions && !mutated(ControlMutant::RecoveryReusesRevisions);
         let installations = self.all.iter().map(|replica| {
             let prefix = self.prefix_sources(replica);
@@ -208,15 +230,15 @@ impl<'r> LogReplicas<'r> {
         if !members.iter().any(is_complete) {
             // The keyspace was moving to the lost nodes, and its earlier members still have their replicas.
             let known = self.all.iter().flat_map(|replica| replica.configurations.entries());
-            for former in known
-                .flat_map(|(_, known)| known.members())
-                .filter(|member| is_complete(member))
-            {
+            let formers = known.flat_map(|(_, known)| known.members());
+            for former in formers.filter(|member| is_complete(member)) {
                 if members.iter().all(|member| member.node != former.node) {
                     members.push(former.clone());
                 }
             }
         }
+
+        // C3: a node without a state does not campaign, so the log needs a voter that has one.
         let has_leader = members.iter().any(|member| member.role.leads() && is_complete(member));
         for member in &mut members {
             if !has_leader && is_complete(member) {
@@ -233,7 +255,8 @@ impl<'r> LogReplicas<'r> {
 
     /// Returns the journals from which `replica` can complete the chosen prefix, or `None` if it needs a snapshot.
     fn prefix_sources(&self, replica: &ReplicaSummary) -> Option<Vec<SlotSource>> {
-        let (mut sources, mut end) = (Vec::new(), replica.chosen);
+        let mut sources = Vec::new();
+        let mut end = replica.chosen;
         while end < self.chosen {
             let holders = self.all.iter().filter(|peer| peer.trimmed <= end && end < peer.chosen);
             let peer = holders.max_by_key(|peer| peer.chosen)?;
@@ -244,6 +267,13 @@ impl<'r> LogReplicas<'r> {
             });
             end = peer.chosen;
         }
+
+        assert!(
+            end == self.chosen,
+            "the sources of node {} end at slot {end}, and the chosen prefix at {}",
+            replica.member.node,
+            self.chosen
+        );
         Some(sources)
     }
 

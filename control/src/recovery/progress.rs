@@ -39,7 +39,9 @@ impl RejoinProgress {
 
     /// Adds what another node knows about the same recovery.
     pub fn merge(&mut self, other: &RejoinProgress) {
-        other.logs.iter().for_each(|(log, progress)| self.add(*log, progress));
+        for (log, progress) in &other.logs {
+            self.add(*log, progress);
+        }
         self.removed.extend(&other.removed);
         self.cluster_epoch = self.cluster_epoch.max(other.cluster_epoch);
         self.keeps_systems |= other.keeps_systems;

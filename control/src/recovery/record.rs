@@ -155,15 +155,16 @@ impl KeyspaceVerdict {
 
     /// Returns the verdict that promises less. A keyspace that has gained a replica does not inherit the lack of one.
     pub(super) fn with_earlier(self, earlier: Option<&LogRecord>) -> KeyspaceVerdict {
-        let promise = |verdict: &KeyspaceVerdict| match verdict {
+        let strength = |verdict: &KeyspaceVerdict| match verdict {
             KeyspaceVerdict::NoReplica => (0, 0),
             KeyspaceVerdict::PossibleLoss { after_revision } => (1, *after_revision),
             KeyspaceVerdict::NoLoss => (2, 0),
             KeyspaceVerdict::Unaffected => (3, 0),
         };
+
         match earlier.map(|earlier| earlier.verdict) {
             None | Some(KeyspaceVerdict::NoReplica) => self,
-            Some(earlier) => std::cmp::min_by_key(self, earlier, promise),
+            Some(earlier) => std::cmp::min_by_key(self, earlier, strength),
         }
     }
 }
@@ -218,8 +219,10 @@ impl RecoveryRecord {
     /// Returns those of the cluster's `members` that were lost, until their rejoin is complete.
     #[must_use]
     pub fn awaited<'m>(&self, members: &'m [Member]) -> Vec<&'m Member> {
-        let members = members.iter().filter(|_| self.phase != RecoveryPhase::Rejoined);
-        members.filter(|member| self.has_lost(member.node)).collect()
+        if self.phase == RecoveryPhase::Rejoined {
+            return Vec::new();
+        }
+        members.iter().filter(|member| self.has_lost(member.node)).collect()
     }
 
     /// Returns whether the recovery has excluded a disk of this node, which has been a member ever since.
@@ -231,8 +234,10 @@ impl RecoveryRecord {
     /// Returns the last excluded incarnation of each lost node, until the rejoin is complete.
     #[must_use]
     pub fn excluded_disks(&self) -> BTreeMap<NodeId, Incarnation> {
-        let lost = self.lost.iter().filter(|_| self.phase == RecoveryPhase::Finished);
-        lost.map(|lost| (lost.node, lost.incarnation)).collect()
+        if self.phase != RecoveryPhase::Finished {
+            return BTreeMap::new();
+        }
+        self.lost.iter().map(|lost| (lost.node, lost.incarnation)).collect()
     }
 
     /// R14: returns whether a survivor of `rival` has taken part in this history since the two have forked.
@@ -261,6 +266,7 @@ impl RecoveryRecord {
         let has_survived = |node, id| self.earlier_survivors.get(id).is_some_and(|nodes| nodes.contains(node));
         let survivors = self.survivors.iter();
         let rejoined = survivors.filter(|node| !earlier.iter().all(|id| has_survived(*node, id)));
+
         let mut fenced = self.earlier_fenced.clone();
         for &node in self.lost.iter().map(|lost| &lost.node).chain(rejoined) {
             let logs = self.logs.values();
@@ -275,10 +281,15 @@ impl RecoveryRecord {
     #[must_use]
     pub fn redacted(&self) -> RecoveryRecord {
         let mut record = self.clone();
-        record.lost.iter_mut().for_each(|lost| lost.name.clear());
+        for lost in &mut record.lost {
+            lost.name.clear();
+        }
         record.earlier_fenced.clear();
         for log in record.logs.values_mut() {
-            (log.keyspace, log.system, log.roles, log.changes) = Default::default();
+            log.keyspace = KeyspaceLabel::default();
+            log.system.clear();
+            log.roles.clear();
+            log.changes = None;
         }
         record
     }
@@ -286,13 +297,18 @@ impl RecoveryRecord {
     /// R15: returns what was found in this log, which every later recovery reports too until the rejoin is complete.
     #[must_use]
     pub fn open_findings(&self, log: u64) -> Option<&LogRecord> {
-        self.logs.get(&log).filter(|_| self.phase != RecoveryPhase::Rejoined)
+        if self.phase == RecoveryPhase::Rejoined {
+            return None;
+        }
+        self.logs.get(&log)
     }
 
     /// Returns the entry of this log while the record keeps the log from running.
     #[must_use]
     pub fn unfinished(&self, log: u64) -> Option<&LogRecord> {
-        let sealed = self.logs.get(&log).filter(|log| log.is_sealed);
-        sealed.filter(|_| self.phase == RecoveryPhase::Installing)
+        if self.phase != RecoveryPhase::Installing {
+            return None;
+        }
+        self.logs.get(&log).filter(|log| log.is_sealed)
     }
 }

@@ -53,16 +53,20 @@ impl RecoveryRecord {
     /// # Errors
     /// Fails if an administrator has chosen a quorum system that has no place for the returned nodes.
     pub fn plan_rejoin(&self, view: &RejoinView) -> Result<RejoinStep, MemberFitError> {
-        let (present, is_default) = (view.present, view.log == self.cluster_id);
+        let present = view.present;
+        let is_default = view.log == self.cluster_id;
         let Some((before, changes)) = self.pending_changes(view.log) else {
             return Ok(RejoinStep::default());
         };
+
         // S4: a keyspace would undo a role that contradicts the cluster's.
         let is_allowed = |node, role: Role| {
             let in_cluster = view.cluster.member(node);
             is_default || in_cluster.is_some_and(|member| member.role.votes() == role.votes())
         };
-        let (mut members, mut is_complete) = (present.members().to_vec(), true);
+
+        let mut members = present.members().to_vec();
+        let mut is_complete = true;
         for member in &mut members {
             let Some(&earlier) = changes.demoted.get(&member.node) else {
                 continue;
@@ -74,26 +78,37 @@ impl RecoveryRecord {
                 member.role = earlier;
             }
         }
+
         // A keyspace demotes a standby only after `default` has, which waits for the last lost node of the cluster.
         let awaits_cluster = |(node, earlier): (&NodeId, &Role)| !is_allowed(*node, *earlier);
         is_complete &= !(changes.promoted.iter().any(awaits_cluster) && self.awaits_rejoin(self.cluster_id));
+
+        // The promoted survivors keep their votes until all earlier voters have theirs again. Otherwise the log could
+        // be left with too few voters.
         if is_complete && self.keeps_voters(before) && before.voters().is_subset(&voters(&members)) {
             let mut demoted = members.clone();
             for member in demoted.iter_mut().filter(|member| member.role == Role::Voter) {
-                let earlier = changes
-                    .promoted
-                    .get(&member.node)
-                    .filter(|role| is_allowed(member.node, **role));
-                member.role = *earlier.unwrap_or(&member.role);
+                if let Some(&earlier) = changes.promoted.get(&member.node)
+                    && is_allowed(member.node, earlier)
+                {
+                    member.role = earlier;
+                }
             }
             if demoted != members && !self.needs_promoted(view, &members, &demoted) {
                 members = demoted;
             }
         }
-        let earlier = self
-            .with_earlier_system(before, present, &members, view.home, view.chooser)
-            .filter(|_| is_complete);
-        let next = earlier.map_or_else(|| view.chooser.with_members(present, members), Ok)?;
+
+        let earlier = if is_complete {
+            self.with_earlier_system(before, present, &members, view.home, view.chooser)
+        } else {
+            None
+        };
+        let next = match earlier {
+            Some(earlier) => earlier,
+            None => view.chooser.with_members(present, members)?,
+        };
+
         let restored = view.returned.clone();
         Ok(RejoinStep {
             next: (!next.is_same(present)).then_some(next),
@@ -140,16 +155,26 @@ impl RecoveryRecord {
         let Some((before, present)) = self.logs.get(&self.id_of(log)).zip(log.newest()) else {
             return Vec::new();
         };
-        let (name, system, mut lines) = (log.name(), present.spec().to_string(), Vec::new());
+
+        let name = log.name();
+        let system = present.spec().to_string();
+        let mut lines = Vec::new();
         if log.goal.is_none() && log.voting.is_some() && system != before.system {
             let earlier = &before.system;
             lines.push(format!(
                 "{name} keeps the quorum system {system}; before the recovery it had {earlier}"
             ));
         }
-        for member in present.members().iter().filter(|_| log.row.is_none()) {
-            if let Some(earlier) = before.role(member.node).filter(|earlier| *earlier != member.role) {
-                let (name, role) = (&member.name, member.role);
+
+        if log.row.is_some() {
+            return lines;
+        }
+        for member in present.members() {
+            if let Some(earlier) = before.role(member.node)
+                && earlier != member.role
+            {
+                let name = &member.name;
+                let role = member.role;
                 lines.push(format!(
                     "{name} keeps the role {role}; before the recovery it had the role {earlier}"
                 ));
@@ -162,26 +187,33 @@ impl RecoveryRecord {
     /// one that was created after the recovery. Nobody has accepted that risk for the returned nodes.
     #[must_use]
     pub fn describe_region_risk(&self, view: &ClusterView, log: &LogView) -> Option<String> {
-        let present = log.newest().filter(|_| log.goal.is_none() && log.voting.is_some())?;
+        if log.goal.is_some() || log.voting.is_none() {
+            return None;
+        }
+        let present = log.newest()?;
+
         // A keyspace may have yet to promote the returned nodes.
         let chooser = SystemChooser::of(log, &view.round_trips);
         let followed = log.row.as_ref().zip(view.default.newest());
         let followed = followed.and_then(|(row, cluster)| chooser.follow(row, present, cluster).ok());
         let target = followed.as_ref().unwrap_or(present);
+
         let earlier = self.logs.get(&self.id_of(log));
         if earlier.is_some_and(|earlier| earlier.system == target.spec().to_string()) {
             return None;
         }
+
         let region = target.hazards_of(FailureDomain::Region).into_iter().next()?.unit.name;
-        let (name, mut members) = (log.name(), target.members().iter());
-        members
-            .any(|member| member.role.votes() && member.region != region)
-            .then(|| {
-                format!(
-                    "WARNING: {region} can commit alone in {name}, so its loss can lose acknowledged writes. To find \
-                 another quorum system: synod quorum plan --keyspace {name}"
-                )
-            })
+        let votes_elsewhere = |member: &Member| member.role.votes() && member.region != region;
+        if !target.members().iter().any(votes_elsewhere) {
+            return None;
+        }
+
+        let name = log.name();
+        Some(format!(
+            "WARNING: {region} can commit alone in {name}, so its loss can lose acknowledged writes. To find \
+             another quorum system: synod quorum plan --keyspace {name}"
+        ))
     }
 
     /// Returns whether a log has got a placement, goal, quorum system or home that works with the `promoted` members,
@@ -191,6 +223,7 @@ impl RecoveryRecord {
         let [Ok(promoted), Ok(demoted)] = &clusters else {
             return true;
         };
+
         let gets_worse = |log: u64, home: &str, follow: &dyn Fn(&Configuration) -> Option<Configuration>| {
             let recorded = self
                 .logs
@@ -202,6 +235,7 @@ impl RecoveryRecord {
             };
             follow(demoted).map(leads_at_new_home) < follow(promoted).map(leads_at_new_home)
         };
+
         let own = |next: &Configuration| view.chooser.with_members(view.present, next.members().to_vec()).ok();
         gets_worse(view.log, view.home, &own)
             || view.keyspaces.iter().any(|log| {

@@ -54,6 +54,7 @@ impl NodeReport {
             command_format: storage::machine::FORMAT,
             ..NodeReport::default()
         };
+
         for (node, response) in responses {
             match response {
                 ProbeResponse::Running(other) if other != own && mutated(ControlMutant::RecoveryIgnoresReturned) => {}
@@ -136,6 +137,7 @@ impl ReplicaSummary {
             entries: BTreeMap::new(),
             references,
         };
+
         for (slot, entry) in &disk.log {
             summary.add_entry(*slot, entry);
         }
@@ -147,13 +149,14 @@ impl ReplicaSummary {
     pub fn add_entry(&mut self, slot: Slot, entry: &JournalEntry) {
         let value = match entry.value() {
             Value::Commands(batch) => {
-                batch
-                    .iter()
-                    .for_each(|command| self.references.add_command(&command.payload));
+                for command in batch.iter() {
+                    self.references.add_command(&command.payload);
+                }
                 Value::Commands(digest(batch))
             }
             other => other.clone(),
         };
+
         match (entry, value) {
             // R2: a change that is rejected has no effect.
             (_, Value::Reconfigure(change)) if slot <= self.chosen => {
@@ -214,6 +217,7 @@ fn digest(batch: &Batch) -> Batch {
         .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
         });
+
     let payload = hash.to_le_bytes().to_vec().into();
     Batch::pack(&batch.iter().next().map(|first| Command { payload, ..first }))
 }

@@ -72,6 +72,9 @@ pub(super) fn decide(
         Some(other) if other != value => Err(ContradictionError),
         _ => Ok(()),
     };
+
+    // A vote within a chosen prefix is for the chosen value, because a node stores any other value before it extends
+    // that prefix (C1).
     for disk_entry in entries {
         match &disk_entry.logged {
             Some(JournalEntry::Learned(value)) => mark_chosen(value)?,
@@ -79,37 +82,48 @@ pub(super) fn decide(
             _ => {}
         }
     }
+
     let mut votes: Vec<(Ballot, &Value, NodeId, Option<u8>)> = Vec::new();
     for disk_entry in entries {
         if let Some(JournalEntry::Voted(ballot, value)) = &disk_entry.logged {
             votes.push((*ballot, value, disk_entry.node, disk_entry.index));
         }
     }
+
     // L5: a value is chosen if a phase-2 quorum has voted for it in the same ballot.
     for (ballot, value, ..) in &votes {
         let mut voters = NodeSet::default();
         for (_, other, _, index) in votes.iter().filter(|(other, ..)| other == ballot) {
+            // L4: a ballot has one value for each slot.
             if other != value {
                 return Err(ContradictionError);
             }
-            index.map(|index| voters.insert(index));
+            if let Some(index) = index {
+                voters.insert(*index);
+            }
         }
         if configuration.is_some_and(|configuration| configuration.is_phase2_quorum(voters)) {
             mark_chosen(value)?;
         }
     }
+
     if let Some(value) = chosen {
         return Ok(SlotOutcome::Chosen(value.clone()));
     }
-    let known = entries.iter().any(|disk_entry| disk_entry.knows_chosen);
+
+    // L3 iii: once a value is chosen, every higher ballot proposes it. So a vote in a lower ballot than the highest
+    // could replace a chosen value.
     let adopted = if mutated(ControlMutant::RecoveryAdoptsLowest) {
         votes.iter().min_by_key(|(ballot, ..)| *ballot)
     } else {
         votes.iter().max_by_key(|(ballot, ..)| *ballot)
     };
+
+    let known = entries.iter().any(|disk_entry| disk_entry.knows_chosen);
     let Some((ballot, value, ..)) = adopted else {
         return Ok(if known { SlotOutcome::Lost } else { SlotOutcome::Unknown });
     };
+
     let of_ballot = votes.iter().filter(|(other, ..)| other == ballot);
     Ok(SlotOutcome::Adopted {
         value: (*value).clone(),

@@ -46,6 +46,7 @@ impl SpaceCheck {
             let replicas = reports.values().filter_map(|report| report.replicas.get(&log.log));
             Some((log.log, replicas.map(|replica| replica.state_bytes).max()?))
         };
+
         SpaceCheck {
             space: reports
                 .iter()
@@ -73,11 +74,18 @@ impl SpaceCheck {
     /// # Errors
     /// Fails if a survivor cannot make its writes, or if a log then lacks a quorum of nodes with the space to vote.
     pub fn evaluate(&self, sizes: &BTreeMap<(u64, SlotSource), u64>) -> Result<Vec<NodeId>, RecoveryError> {
-        let (mut full, mut cannot_vote) = (Vec::new(), BTreeMap::new());
+        let mut full = Vec::new();
+        let mut cannot_vote = BTreeMap::new();
         for (&node, space) in &self.space {
             let (entries, snapshots) = self.bytes_written(node, sizes);
             let to_write = entries + snapshots.unwrap_or_default() + space.writing_minimum;
-            let to_vote = snapshots.map_or(entries + space.voting_minimum, |_| to_write);
+            // E5: a node with a full disk aborts a snapshot download, so it needs more than the space to vote.
+            let to_vote = if snapshots.is_some() {
+                to_write
+            } else {
+                entries + space.voting_minimum
+            };
+
             let error = RecoveryError::NoSpace {
                 node,
                 missing_mebibytes: to_vote.saturating_sub(space.free).div_ceil(1 << 20),
@@ -85,9 +93,14 @@ impl SpaceCheck {
             if space.free < entries {
                 return Err(error);
             }
-            full.extend((space.free < to_write).then_some(node));
-            cannot_vote.extend((space.free < to_vote).then_some((node, error)));
+            if space.free < to_write {
+                full.push(node);
+            }
+            if space.free < to_vote {
+                cannot_vote.insert(node, error);
+            }
         }
+
         let lacks_quorum = |next: &&Configuration| {
             !(Phase::BOTH.into_iter()).all(|phase| can_lead(next, phase, |node| !cannot_vote.contains_key(&node)))
         };
@@ -99,14 +112,16 @@ impl SpaceCheck {
         let mut voters = stopped
             .flat_map(Configuration::members)
             .filter(|member| member.role.votes());
-        voters
-            .find_map(|member| cannot_vote.get(&member.node).cloned())
-            .map_or(Ok(full), Err)
+        match voters.find_map(|member| cannot_vote.get(&member.node)) {
+            Some(error) => Err(error.clone()),
+            None => Ok(full),
+        }
     }
 
     /// Returns the bytes of a node's entries, and those of its snapshots if it needs any.
     fn bytes_written(&self, node: NodeId, sizes: &BTreeMap<(u64, SlotSource), u64>) -> (u64, Option<u64>) {
-        let (mut entries, mut snapshots) = (RECORD_BYTES, None);
+        let mut entries = RECORD_BYTES;
+        let mut snapshots = None;
         for keyspace in &self.keyspaces {
             for (_, writes) in keyspace.installations.iter().filter(|(writer, _)| *writer == node) {
                 let copied = writes

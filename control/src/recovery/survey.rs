@@ -65,14 +65,15 @@ impl<'r> Survey<'r> {
         let lineage =
             Lineage::of(&disks).map_err(|mixed| RecoveryError::OtherGeneration(disks[mixed.excluded].node))?;
         let latest = lineage.latest();
+
         let default = reports.values().filter_map(|report| report.replicas.get(&cluster_id));
         let default = LogReplicas::new(cluster_id, lineage, default.collect()).ok_or(RecoveryError::NoDefault)?;
         let cluster = default.configurations.newest().clone();
-        let name = |node: NodeId| {
-            cluster.member(node).map_or(format!("node {node}"), |member| {
-                format!("node {node} ({})", member.name)
-            })
+        let name = |node: NodeId| match cluster.member(node) {
+            Some(member) => format!("node {node} ({})", member.name),
+            None => format!("node {node}"),
         };
+
         // R18: that node may have acknowledged writes since an earlier attempt.
         if let Some(node) = reports.values().find_map(|report| report.responding.first()) {
             return Err(match latest.map(|latest| latest.phase) {
@@ -80,6 +81,7 @@ impl<'r> Survey<'r> {
                 _ => RecoveryError::LostNodeResponds(name(*node)),
             });
         }
+
         // R19: the survivors would be fenced too if they had reached a node of that recovery.
         let is_known =
             |id: &Option<u64>| latest.is_some_and(|latest| id.is_none_or(|id| latest.generation.contains(&id)));
@@ -87,10 +89,13 @@ impl<'r> Survey<'r> {
         if let Some((node, _)) = fenced.find(|(_, id)| !is_known(id)) {
             return Err(RecoveryError::SurvivorsExcluded(name(*node)));
         }
+
+        // R18: a member that is neither a survivor nor named as lost was not probed, and may still serve clients.
         let mut members = cluster.members().iter().map(|member| member.node);
         if let Some(node) = members.find(|node| !reports.contains_key(node) && !lost.contains(node)) {
             return Err(RecoveryError::UnknownMember(name(node)));
         }
+
         Ok(Survey {
             cluster_id,
             reports,
@@ -101,11 +106,13 @@ impl<'r> Survey<'r> {
 
     /// Returns a recovery that has finished without every survivor having learned so.
     pub(super) fn unreleased(&self) -> Option<u64> {
+        let latest = self.latest?;
         let mut records = self.reports.values().filter_map(|report| report.record.as_ref());
-        let finished = self.latest.filter(|latest| latest.phase > RecoveryPhase::Installing)?;
-        records
-            .any(|record| record.phase == RecoveryPhase::Installing)
-            .then(|| finished.id())
+        let is_finished = latest.phase > RecoveryPhase::Installing;
+        if is_finished && records.any(|record| record.phase == RecoveryPhase::Installing) {
+            return Some(latest.id());
+        }
+        None
     }
 
     /// Returns the latest record while its lost nodes have neither rejoined nor been removed.
@@ -152,20 +159,40 @@ impl<'r> Survey<'r> {
                 before: present,
                 defective: BTreeSet::new(),
             };
+
             match replicas {
                 None => outcome.verdict = KeyspaceVerdict::NoReplica,
                 Some(replicas) if broken.contains(&log) => self.plan_log(attempt, &replicas, &mut outcome)?,
                 Some(replicas) => {
-                    outcome.demoting_leader = replicas.working_leader().filter(|_| !replicas.have_quorum(Phase::One))
+                    // A leader that still commits can demote the lost nodes by an ordinary change, without a seal.
+                    if let Some(leader) = replicas.working_leader()
+                        && !replicas.have_quorum(Phase::One)
+                    {
+                        outcome.demoting_leader = Some(leader);
+                    }
                 }
             }
-            let earlier = self.latest.filter(|_| !mutated(ControlMutant::RecoveryHidesLoss));
-            outcome.overall_verdict = outcome
-                .verdict
-                .with_earlier(earlier.and_then(|latest| latest.open_findings(log)));
+            assert!(
+                outcome.installations.is_empty() || broken.contains(&log),
+                "R13: the plan writes to log {log}, but only {broken:?} are sealed"
+            );
+
+            let earlier = match self.latest {
+                Some(latest) if !mutated(ControlMutant::RecoveryHidesLoss) => latest.open_findings(log),
+                _ => None,
+            };
+            outcome.overall_verdict = outcome.verdict.with_earlier(earlier);
             outcomes.push(outcome);
         }
+
+        // The record takes the cluster's members from the first outcome.
         outcomes.sort_by_key(|outcome| (outcome.log != self.cluster_id, outcome.keyspace.name.clone()));
+        let first = outcomes.first().map(|outcome| outcome.log);
+        assert!(
+            first == Some(self.cluster_id),
+            "the outcomes begin with log {first:?}, and `default` is {}",
+            self.cluster_id
+        );
         Ok(outcomes)
     }
 
@@ -175,21 +202,30 @@ impl<'r> Survey<'r> {
         replicas: &LogReplicas,
         outcome: &mut KeyspaceOutcome,
     ) -> Result<(), RecoveryError> {
-        let (is_default, number) = (outcome.log == self.cluster_id, outcome.keyspace.number);
+        let is_default = outcome.log == self.cluster_id;
+        let number = outcome.keyspace.number;
         let kept = replicas
             .merge()
             .map_err(|_| RecoveryError::Contradiction(outcome.keyspace.name.clone()))?;
+
         // R15: the entries of an unfinished attempt look chosen, and hide what it could not prove.
-        let unfinished = self
-            .unfinished(outcome.log)
-            .filter(|_| !mutated(ControlMutant::RecoveryForgetsLoss));
-        let verdict = kept.verdict.with_earlier(unfinished);
+        let verdict = match self.unfinished(outcome.log) {
+            Some(earlier) if !mutated(ControlMutant::RecoveryForgetsLoss) => kept.verdict.with_earlier(Some(earlier)),
+            _ => kept.verdict,
+        };
+
         // H7: in `default` itself, `followed` is the ID of the archive's history.
         let others = self.summaries().filter(|replica| replica.keyspace.number != number);
         let referenced = others.map(|replica| match &replica.references {
             references if is_default => references.followed,
             references => references.epochs.get(&number).copied().unwrap_or_default(),
         });
+
+        let replaceable = if is_default {
+            BTreeSet::new()
+        } else {
+            self.reports.keys().copied().collect()
+        };
         let continuation = Continuation {
             attempt,
             command: self.command(verdict, is_default),
@@ -198,19 +234,24 @@ impl<'r> Survey<'r> {
                 .values()
                 .all(|report| report.command_format >= RecoveryCommand::SKIP_FORMAT),
             referenced_epoch: referenced.max().unwrap_or_default(),
-            replaceable: &self.reports.keys().copied().filter(|_| !is_default).collect(),
+            replaceable: &replaceable,
         };
+
         match replicas.plan(&kept, &continuation) {
             Ok((configuration, installations)) => {
-                (outcome.verdict, outcome.installations) = (verdict, installations);
+                outcome.verdict = verdict;
+                outcome.installations = installations;
                 outcome.may_reuse_revisions = kept.first_uncertain.is_some() && !continuation.can_skip_revisions;
                 outcome.defective = kept.defective;
-                (outcome.configuration, outcome.before) =
-                    (Some(configuration), Some(kept.configurations.newest().clone()));
+                outcome.configuration = Some(configuration);
+                outcome.before = Some(kept.configurations.newest().clone());
             }
             Err(errors) if is_default => return Err(RecoveryError::InvalidMembers(errors)),
             // Only empty or replaced replicas remain, which must not prevent the recovery of other keyspaces.
-            Err(_) => (outcome.verdict, outcome.configuration) = (KeyspaceVerdict::NoReplica, None),
+            Err(_) => {
+                outcome.verdict = KeyspaceVerdict::NoReplica;
+                outcome.configuration = None;
+            }
         }
         Ok(())
     }
@@ -219,10 +260,17 @@ impl<'r> Survey<'r> {
         if verdict == KeyspaceVerdict::NoLoss || mutated(ControlMutant::RecoveryKeepsRevision) {
             return RecoveryCommand::NoLoss;
         }
-        let adopted = self.summaries().filter(|_| is_default);
-        let mut adopted = Vec::from_iter(
-            adopted.filter_map(|replica| Some((replica.keyspace.number, replica.references.placement.clone()?))),
-        );
+
+        // R17: the catalogue may have lost a placement that a keyspace has adopted, and that keyspace rejects every
+        // older version (S5).
+        let mut adopted = Vec::new();
+        if is_default {
+            let placements = self
+                .summaries()
+                .filter_map(|replica| Some((replica.keyspace.number, replica.references.placement.clone()?)));
+            adopted.extend(placements);
+        }
+
         // The map keeps the last value of each key.
         adopted.sort_by_key(|(_, (version, _))| *version);
         RecoveryCommand::PossibleLoss {
@@ -241,16 +289,18 @@ impl<'r> Survey<'r> {
                 incarnation: member.incarnation,
                 name: member.name.clone(),
             });
+
         // A node whose rejoin is under way is a survivor, but has yet to get its role back.
         let rejoining = self
             .open_record()
             .into_iter()
             .flat_map(|record| record.lost.iter().filter(|lost| record.has_lost(lost.node)));
         let rejoining = rejoining.filter(|lost| self.reports.contains_key(&lost.node)).cloned();
+
         let is_lossy = |outcome: &KeyspaceOutcome| outcome.verdict.possible_loss_after().is_some();
         let lossy = self.latest.iter().flat_map(|latest| latest.lossy.iter().copied());
         let mut installations = outcomes.iter().flat_map(|outcome| &outcome.installations);
-        RecoveryRecord {
+        let record = RecoveryRecord {
             skips_revisions: installations.any(|(_, writes)| writes.skip_revisions_at.is_some())
                 || self.latest.is_some_and(|latest| latest.skips_revisions),
             lossy: lossy.chain(outcomes.iter().any(is_lossy).then_some(attempt)).collect(),
@@ -273,33 +323,48 @@ impl<'r> Survey<'r> {
                 .map(RecoveryRecord::list_fenced_keyspaces)
                 .unwrap_or_default(),
             progress: RejoinProgress::default(),
-        }
+        };
+
+        assert!(
+            record.descends_from(self.latest),
+            "R14: generation {:?} does not continue {:?}",
+            record.generation,
+            self.latest.map(|latest| &latest.generation)
+        );
+        record
     }
 
     /// R21: returns what this attempt and the earlier ones have changed in each log.
     fn log_records(&self, outcomes: &[KeyspaceOutcome]) -> BTreeMap<u64, LogRecord> {
+        // Each survivor may know another part of the rejoin's progress, so all of it is merged.
         let rejoined = self.latest.filter(|latest| latest.phase == RecoveryPhase::Rejoined);
         let mut earlier = Participant::new(self.open_record().or(rejoined).cloned());
         for record in self.reports.values().flat_map(|report| &report.record) {
             earlier.add_progress(record.id(), &record.progress);
         }
+
+        // S4: a keyspace follows the roles in `default`, so the rejoin must undo those changes there too.
         let cluster = outcomes
             .first()
             .map(|default| self.changes(default))
             .unwrap_or_default();
         let record = |outcome: &KeyspaceOutcome| {
-            let (before, is_sealed) = (outcome.before.as_ref(), !outcome.installations.is_empty());
+            let before = outcome.before.as_ref();
+            let is_sealed = !outcome.installations.is_empty();
             let members = before.map_or(&[][..], Configuration::members);
+
             let mut changes = self.changes(outcome);
             for (nodes, role) in [(&cluster.demoted, Role::Learner), (&cluster.promoted, Role::Voter)] {
-                let following = members.iter().filter(|member| nodes.contains_key(&member.node));
-                following.for_each(|member| changes.assign(member.node, member.role, role));
+                for member in members.iter().filter(|member| nodes.contains_key(&member.node)) {
+                    changes.assign(member.node, member.role, role);
+                }
             }
-            let appended = outcome
-                .configuration
-                .as_ref()
-                .filter(|_| is_sealed)
-                .map(|next| next.epoch().0);
+
+            let appended = match &outcome.configuration {
+                Some(next) if is_sealed => Some(next.epoch().0),
+                _ => None,
+            };
+
             let mut log = LogRecord {
                 keyspace: outcome.keyspace.clone(),
                 verdict: outcome.overall_verdict,
@@ -312,6 +377,7 @@ impl<'r> Survey<'r> {
                     .or_else(|| Some(self.latest?.logs.get(&outcome.log)?.epoch))
                     .unwrap_or_default(),
             };
+
             if let Some((earlier, before)) = earlier.record().zip(before) {
                 earlier.carry_over(outcome.log, before, &mut log);
             }
@@ -327,11 +393,10 @@ impl<'r> Survey<'r> {
             Some(before) => demote_lost(before, &self.reports.keys().copied().collect())
                 .ok()
                 .flatten(),
-            None => outcome
-                .configuration
-                .clone()
-                .filter(|_| !outcome.installations.is_empty()),
+            None if outcome.installations.is_empty() => None,
+            None => outcome.configuration.clone(),
         };
+
         let replicas = self
             .reports
             .values()
@@ -343,6 +408,7 @@ impl<'r> Survey<'r> {
             had_goal: newest.is_some_and(|newest| newest.has_goal),
             ..LogChanges::default()
         };
+
         for member in after.iter().flat_map(Configuration::members) {
             if let Some(known) = before.and_then(|before| before.member(member.node)) {
                 changes.assign(member.node, known.role, member.role);
@@ -360,6 +426,7 @@ impl<'r> Survey<'r> {
             .max_by_key(applied)
             .map(|newest| newest.catalogue.clone())
             .unwrap_or_default();
+
         let replicas = self.reports.values().flat_map(|report| &report.replicas);
         keyspaces.extend(replicas.map(|(log, replica)| (*log, replica.keyspace.clone())));
         keyspaces
@@ -370,14 +437,8 @@ impl<'r> Survey<'r> {
     }
 
     fn replicas(&self, log: u64) -> Option<LogReplicas<'r>> {
-        LogReplicas::new(
-            log,
-            Lineage::Current(self.latest),
-            self.reports
-                .values()
-                .filter_map(|report| report.replicas.get(&log))
-                .collect(),
-        )
+        let replicas = self.reports.values().filter_map(|report| report.replicas.get(&log));
+        LogReplicas::new(log, Lineage::Current(self.latest), replicas.collect())
     }
 
     pub(super) fn summaries(&self) -> impl Iterator<Item = &'r ReplicaSummary> {
