@@ -41,6 +41,7 @@ impl Abstention {
         let lacks_state = core.applied < core.trimmed;
         let voting_limit = core.chosen.plus(VOTING_WINDOWS * core.configurations.alpha());
         let is_catching_up = core.known > voting_limit || (core.snapshot.is_some() && !lacks_state);
+
         let reasons = [
             (!has_disk_space, Abstention::DiskFull),
             (core.stalled, Abstention::DiskHangs),

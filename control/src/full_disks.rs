@@ -66,6 +66,7 @@ impl FullDisks {
                 known.is_quorum(phase, voting) && (phase == Phase::Two || !voting.is_disjoint(known.leaders()))
             })
         };
+
         // After a recovery, the log goes on without a quorum of the earlier configuration, which only its next leader
         // retires. In any other case the log is stopped, so that using the reserves writes nothing.
         let responding = &self.voting | &self.full;

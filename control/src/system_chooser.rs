@@ -119,32 +119,41 @@ impl SystemChooser {
         let target = |cluster: &Configuration| {
             row.target_configuration_with(present, cluster, |members| self.system_for(present, members))
         };
+
         let stays_learner = |member: &Member| {
             self.excluded_disks.get(&member.node) >= Some(&member.incarnation)
                 && member.role.votes()
                 && !present.member(member.node).is_some_and(|own| own.role.votes())
         };
+
         if cluster.members().iter().any(stays_learner) {
             let mut available = cluster.proposal().clone();
             available.system = SystemSpec::Majority;
-            let excluded = available.members.iter_mut().filter(|member| stays_learner(member));
-            excluded.for_each(|member| member.role = Role::Learner);
+            for member in &mut available.members {
+                if stays_learner(member) {
+                    member.role = Role::Learner;
+                }
+            }
+
             // Otherwise the keyspace needs those nodes, and waits for their rejoin.
             if let Ok(Ok(target)) = Configuration::new(available).as_ref().map(target) {
                 return Ok(target);
             }
         }
+
         target(cluster)
     }
 
     /// Returns whether `present` has the system that is derived for its members from the weights of `earlier`.
     pub(crate) fn is_derived_from(&self, present: &Configuration, earlier: &Configuration) -> bool {
-        self.implied_goal(earlier).is_some_and(|(goal, home)| {
-            let members = &self.as_judged(earlier, present.members());
-            let derived =
-                (goal.with_home(&home, members)).derive(members, &[], Some(present.spec()), &self.round_trips);
-            derived.is_ok_and(|derived| derived == *present.spec())
-        })
+        let Some((goal, home)) = self.implied_goal(earlier) else {
+            return false;
+        };
+
+        let members = &self.as_judged(earlier, present.members());
+        let goal = goal.with_home(&home, members);
+        let derived = goal.derive(members, &[], Some(present.spec()), &self.round_trips);
+        derived.is_ok_and(|derived| derived == *present.spec())
     }
 
     /// Returns the configuration that follows `present` with these members.
@@ -172,12 +181,14 @@ impl SystemChooser {
         present: &Configuration,
         members: &[Member],
     ) -> Result<Option<SystemSpec>, MemberFitError> {
-        let (before, after) = (voters(present.members()), voters(members));
+        let before = voters(present.members());
+        let after = voters(members);
         let same_nodes = before.iter().map(|it| it.node).eq(after.iter().map(|it| it.node));
         let same_places = || {
             let mut pairs = before.iter().zip(&after);
             pairs.all(|(old, new)| (old.role, &old.region, &old.zone) == (new.role, &new.region, &new.zone))
         };
+
         let (goal, home) = match &self.goal {
             Some(_) if same_nodes && same_places() => return Ok(None),
             Some(goal) => (goal.clone(), self.home.clone()),
@@ -187,8 +198,10 @@ impl SystemChooser {
                 None => return Ok(None),
             },
         };
+
         let members = &self.as_judged(present, members);
-        let (survive, wanted) = (goal.survive, goal.with_home(&home, members));
+        let survive = goal.survive;
+        let wanted = goal.with_home(&home, members);
         let derive = |lost: &[NodeId]| wanted.derive(members, lost, Some(present.spec()), &self.round_trips);
         let lost = after.iter().map(|member| member.node);
         let lost: Vec<NodeId> = lost.filter(|node| goal.lost.contains(node)).collect();
@@ -197,6 +210,7 @@ impl SystemChooser {
             Err(GoalError::TooManyLost { .. }) => derive(&[]),
             derived => derived,
         };
+
         // After a recovery, the voters may be unable to meet the goal. A majority of more voters is then still better.
         if derived.is_err()
             && *present.spec() == SystemSpec::Majority
@@ -208,6 +222,7 @@ impl SystemChooser {
         {
             return Ok(None);
         }
+
         derived.map(Some).map_err(|cause| match cause {
             GoalError::InvalidMembers(faults) => MemberFitError::Invalid(faults),
             cause if self.goal.is_some() => MemberFitError::Goal { survive, cause },
@@ -223,11 +238,13 @@ impl SystemChooser {
         if !of.iter().all(|(_, clause)| matches!(clause, Clause::Node(_))) {
             return None;
         }
+
         // Only weights with which a region already commits alone may be replaced by others of that kind.
         let (survive, home) = match present.hazards_of(FailureDomain::Region).into_iter().next() {
             Some(hazard) => (Survive::Zone, hazard.unit.name),
             None => (Survive::Region, self.home.clone()),
         };
+
         let goal = SurvivalGoal {
             survive,
             home: None,
@@ -237,16 +254,16 @@ impl SystemChooser {
             members: self.as_judged(present, present.members()),
             ..present.proposal().clone()
         });
-        goal.is_met_by(&judged.ok()?).then(|| {
-            (
-                ChooserGoal {
-                    survive,
-                    adapt: false,
-                    lost: Vec::new(),
-                },
-                home,
-            )
-        })
+        if !goal.is_met_by(&judged.ok()?) {
+            return None;
+        }
+
+        let implied = ChooserGoal {
+            survive,
+            adapt: false,
+            lost: Vec::new(),
+        };
+        Some((implied, home))
     }
 
     /// Returns the members as the derivation must see them. Weights without a goal may let one zone commit alone, as

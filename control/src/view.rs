@@ -87,6 +87,7 @@ impl LogView {
         if !self.predates(&later) {
             return;
         }
+
         if let (Some(polled), Some(voting)) = (self.configurations.last(), &mut self.voting) {
             voting.retain(|node| !is_new(polled, &later, *node));
         }

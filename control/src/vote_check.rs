@@ -82,16 +82,24 @@ impl VoteChecks {
     /// it is behind, or `None` if it would not vote. Queries from an earlier ballot are dropped; their senders retry at
     /// the next leader.
     pub fn poll(&mut self, view: &LeaderView<'_>) -> Vec<(QueryOrigin, Vec<Option<u64>>)> {
-        let leading = view.core.leader.filter(|_| view.core.standing == ReplicaRole::Leading);
-        self.waiting.retain(|check| Some(check.ballot) == leading);
+        let is_leading = view.core.standing == ReplicaRole::Leading;
+        self.waiting
+            .retain(|check| is_leading && view.core.leader == Some(check.ballot));
+
         let mut answers = Vec::new();
         self.waiting.retain(|check| {
-            let answer = check.answer(view);
-            let is_waiting = answer.is_none();
-            answers.extend(answer.map(|answer| (check.inquirer, answer)));
-            is_waiting
+            let Some(answer) = check.answer(view) else {
+                return true;
+            };
+            answers.push((check.inquirer, answer));
+            false
         });
-        self.next_poll = (!self.waiting.is_empty()).then(|| view.now + POLL_INTERVAL);
+
+        self.next_poll = if self.waiting.is_empty() {
+            None
+        } else {
+            Some(view.now + POLL_INTERVAL)
+        };
         answers
     }
 }
@@ -113,19 +121,17 @@ impl VoteCheck {
         if node == self.ballot.leader {
             return VotingState::Voting(0);
         }
+
         let incarnations = view.core.members.iter().filter(|progress| progress.member.node == node);
         let Some(progress) = incarnations.max_by_key(|progress| -> MemberId { progress.member }) else {
             return VotingState::Unavailable;
         };
+
+        let configurations = view.core.configurations.entries().iter();
+        let mut entries = configurations.filter_map(|(_, known)| known.member(node));
         let evidence = MemberObservation {
             waited: view.now.since(self.arrived),
-            is_learner: view
-                .core
-                .configurations
-                .entries()
-                .iter()
-                .filter_map(|(_, known)| known.member(node))
-                .all(|member| !member.role.votes()),
+            is_learner: entries.all(|member| !member.role.votes()),
             heard: progress.heard,
             behind: self.chosen.0.saturating_sub(progress.chosen.0),
         };
@@ -147,6 +153,7 @@ struct MemberObservation {
 
 impl MemberObservation {
     fn classify(&self, window: u64, heartbeat_gap: Duration, timeout: Duration) -> VotingState {
+        // Only a response from after the query shows that the member's process still runs.
         let has_answered = self.heard < self.waited;
         let windows = if self.is_learner { 1 } else { VOTING_WINDOWS };
         if has_answered && self.behind <= window {

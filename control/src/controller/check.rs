@@ -15,6 +15,7 @@ pub(super) fn check_change(
     change: &Reconfiguration,
     voting: &BTreeSet<NodeId>,
 ) -> Result<(), Blocker> {
+    // G2: a change for the goal must not rely on a node in maintenance, which may stop at any moment.
     let voting = match change.purpose {
         Purpose::Goal { .. } => voting - &view.in_maintenance,
         Purpose::Members { .. } => voting.clone(),
@@ -23,12 +24,14 @@ pub(super) fn check_change(
         MemberSource::Catalogue(catalogue) => &catalogue.cluster_voting,
         MemberSource::Administrator | MemberSource::Unknown => &BTreeSet::new(),
     };
-    let (present, next) = (view.present, &change.next);
+    let present = view.present;
+    let next = &change.next;
     let votes = MemberVotes {
         leader: Some(view.node),
         voting: &voting,
         in_maintenance: &view.in_maintenance,
     };
+
     if let Some(missing) = votes.find_missing_quorum(present, next, started) {
         let members = next
             .members()
@@ -43,17 +46,21 @@ pub(super) fn check_change(
             Blocker::NoQuorum { unavailable: nodes }
         });
     }
+
     if let Some(node) = votes.find_unready(present, next) {
         return Err(Blocker::MembersNotReady { nodes: vec![node] });
     }
+
     let will_vote = |node| voting.contains(&node) || present.member(node).is_none();
-    find_separation_by(
+    let separation = find_separation_by(
         &view.failed_links,
         [present, next],
         will_vote,
         &view.in_maintenance,
         Some(view.node),
-    )
-    .filter(|_| !mutated(ControlMutant::StepIgnoresLinks))
-    .map_or(Ok(()), |between| Err(Blocker::LinkDown { between }))
+    );
+    match separation {
+        Some(between) if !mutated(ControlMutant::StepIgnoresLinks) => Err(Blocker::LinkDown { between }),
+        _ => Ok(()),
+    }
 }

@@ -60,23 +60,28 @@ impl GoalPlanner {
             self.last_change = None;
             return GoalPlan::default();
         };
+
         // The offset lets `inherit_losses` look back, however early the first step is.
         let now = now + self.timings.adapt.lost_after;
-        let (goal, known) = (survival_goal(record, view), &record.report);
+        let goal = survival_goal(record, view);
+        let known = &record.report;
         if self.home.is_none() && !known.lost.is_empty() {
             self.inherit_losses(now, &goal, view, &known.lost);
         }
+
         let awaits_transfer = self.awaits_transfer(now, &goal, view);
         let presence = |node| view.presence(node);
         let step = (self.controller).step(now, &goal, view.present, presence, &view.round_trips);
         let lost = self.controller.lost();
+
         let derived_for = Some((record.survive, view.home.to_owned()));
         let mut is_in_force = known.problem.is_none() && known.derived_for == derived_for;
         let problem = step.as_ref().err().map(ToString::to_string);
         let mut plan = GoalPlan::default();
         match step {
             Err(error) => {
-                let (survive, cause) = (record.survive, error.to_string());
+                let survive = record.survive;
+                let cause = error.to_string();
                 plan.blocker = Some(Blocker::GoalUnmet { survive, cause });
             }
             Ok(_) if view.is_changing => {
@@ -85,7 +90,8 @@ impl GoalPlanner {
             }
             // The log gets the lost nodes before the change, because member changes and the next leader rely on them.
             Ok(Some(change)) if lost == known.lost => {
-                let (reason, lost) = (change.reason, change.lost);
+                let reason = change.reason;
+                let lost = change.lost;
                 let reconfiguration = Reconfiguration {
                     next: change.configuration,
                     waivers: RiskWaivers::NONE,
@@ -102,18 +108,23 @@ impl GoalPlanner {
                 let unavailable = unavailable_voters(view);
                 is_in_force =
                     goal.is_met_by(view.present) && (unavailable.is_empty() || is_derived(&goal, view, &lost));
-                plan.blocker = (!is_in_force && !unavailable.is_empty()).then_some(Blocker::NoQuorum { unavailable });
+                if !is_in_force && !unavailable.is_empty() {
+                    plan.blocker = Some(Blocker::NoQuorum { unavailable });
+                }
             }
             Ok(_) => {}
         }
+
         let changes = self.last_change.iter().chain(&known.last_change);
         let report = GoalReport {
-            derived_for: derived_for.filter(|_| is_in_force),
+            derived_for: if is_in_force { derived_for } else { None },
             lost,
             problem,
             last_change: changes.max_by_key(|change| change.epoch).cloned(),
         };
-        plan.report = (report != *known).then_some(report);
+        if report != *known {
+            plan.report = Some(report);
+        }
         plan
     }
 
@@ -121,6 +132,7 @@ impl GoalPlanner {
     fn awaits_transfer(&mut self, now: Duration, goal: &SurvivalGoal, view: &LeaderView) -> bool {
         self.home.take_if(|(home, _)| home != view.home);
         let (_, since) = self.home.get_or_insert_with(|| (view.home.to_owned(), now));
+
         let leader = view.present.member(view.node);
         let is_outside = goal.home.is_some() && leader.is_some_and(|leader| leader.region != view.home);
         is_outside && now < *since + self.timings.transfer_wait
@@ -136,6 +148,7 @@ impl GoalPlanner {
                 Presence::Voting
             }
         };
+
         for at in [now.saturating_sub(self.timings.adapt.lost_after), now] {
             // Only a step with the members' real presence may lead to a change.
             let _ = (self.controller).step(at, goal, view.present, presence, &view.round_trips);
@@ -144,8 +157,12 @@ impl GoalPlanner {
 }
 
 fn survival_goal(record: &GoalRecord, view: &LeaderView) -> SurvivalGoal {
-    let (survive, adapt, lost) = (record.survive, record.adapt, Vec::new());
-    ChooserGoal { survive, adapt, lost }.with_home(view.home, view.present.members())
+    let goal = ChooserGoal {
+        survive: record.survive,
+        adapt: record.adapt,
+        lost: Vec::new(),
+    };
+    goal.with_home(view.home, view.present.members())
 }
 
 fn unavailable_voters(view: &LeaderView) -> Vec<NodeId> {

@@ -26,14 +26,19 @@ pub fn target(
     if !present.members().iter().any(may_lead) {
         return Err(Blocker::LeaderRemoved);
     }
+
     let target = chooser.follow(row, present, cluster);
     let target = target.map_err(|error| blocker_for(present, error))?;
+
+    // R7: nobody has asked for this change, so it may add only a risk that an administrator has accepted.
     if !target.is_same(present)
         && let Some(domain) = unaccepted_risk(row, present, &target, cluster)
     {
-        let (system, domain) = (present.spec().to_string(), domain.to_string());
+        let system = present.spec().to_string();
+        let domain = domain.to_string();
         return Err(Blocker::UnacceptedRisk { system, domain });
     }
+
     Ok(target)
 }
 
@@ -51,8 +56,10 @@ pub fn awaited(present: &Configuration, target: &Configuration) -> Vec<NodeId> {
 /// Returns the command that records `present` in the catalogue, if that has only older configurations. New members
 /// start only once they find themselves there.
 pub(crate) fn introduction(row: &Keyspace, present: &Configuration) -> Option<Bytes> {
-    let is_missing = row.newest().is_none_or(|known| known.epoch() < present.epoch());
-    is_missing.then(|| Command::Keyspace(KeyspaceChange::introduce(row.number, present.clone())).encode())
+    if row.newest().is_some_and(|known| known.epoch() >= present.epoch()) {
+        return None;
+    }
+    Some(Command::Keyspace(KeyspaceChange::introduce(row.number, present.clone())).encode())
 }
 
 /// Returns whether the replica on `node` must record new configurations in the catalogue in place of `leader`, the
@@ -110,10 +117,14 @@ impl MemberPlanner {
             MemberSource::Unknown => return MemberPlan::blocked(Blocker::CatalogueUnknown),
             MemberSource::Catalogue(catalogue) => catalogue,
         };
-        let (cluster, disk) = (catalogue.cluster, catalogue.disk);
+
+        let cluster = catalogue.cluster;
+        let disk = catalogue.disk;
+        // S4: a node that has left `default` gets no more updates, so it would follow outdated members.
         if catalogue.may_stop || cluster.index_of(disk.node, disk.incarnation).is_none() {
             return MemberPlan::blocked(Blocker::LeaderRemoved);
         }
+
         let adopted = catalogue.adopted.map(|adopted| adopted.version);
         let versions = (view.present.epoch(), view.is_changing, cluster.epoch(), adopted);
         if let Some((inputs, plan)) = &self.cached
@@ -123,6 +134,7 @@ impl MemberPlanner {
         {
             return plan.clone();
         }
+
         let inputs = PlanInputs {
             versions,
             row: catalogue.row.clone(),
@@ -149,7 +161,10 @@ impl MemberPlan {
     }
 
     fn new(view: &LeaderView, catalogue: &CatalogueView) -> Result<MemberPlan, Blocker> {
-        let (present, row, cluster) = (view.present, catalogue.row, catalogue.cluster);
+        let present = view.present;
+        let row = catalogue.row;
+        let cluster = catalogue.cluster;
+
         let mut plan = MemberPlan {
             catalogue: introduction(row, present),
             ..MemberPlan::default()
@@ -158,16 +173,24 @@ impl MemberPlan {
             // The placement may bring a new home, from which a goal derives the quorum system.
             plan.adoption = Some(row.follow_command(cluster.epoch()));
         }
+
+        // Both come before any change: new members start only once the catalogue lists them, and the adopted version
+        // makes the log reject a step towards an older placement (S5).
         if !plan.is_empty() {
             return Ok(plan);
         }
+
+        // R6: the next change waits until the previous configuration is retired.
         if view.is_changing {
             return Err(Blocker::ChangeInProgress { epoch: present.epoch() });
         }
+
         let chooser = SystemChooser::of(&view.to_log_view(), &view.round_trips);
         let target = target(row, present, cluster, &chooser)?;
         if target.is_same(present) {
             match row.placement_step(catalogue.adopted, present) {
+                // S5: a change that was prepared under an older placement may still be in flight. A change to the same
+                // members takes its epoch, so that it has no effect (R2).
                 PlacementStep::Fence => {}
                 PlacementStep::Done if mutated(ControlMutant::ReconfiguredAtTarget) => {}
                 PlacementStep::Done => return Ok(plan),
@@ -177,6 +200,7 @@ impl MemberPlan {
                 }
             }
         }
+
         let next = present.next_step_towards(&target);
         let reconfiguration = Reconfiguration {
             next: next.map_err(|errors| blocker_for(present, errors.into()))?,

@@ -133,28 +133,57 @@ impl LogController {
         let goal_plan = self.goal_planner.plan(now, view);
         let member_plan = self.member_planner.plan(view);
         let mut procedures = procedures(&goal_plan, &member_plan);
+
         // M13: the replicas of a deleted keyspace would stop before the catalogue learns of another change.
-        let deletion = view.is_being_deleted().then_some(Blocker::Deleting);
-        procedures.retain(|procedure| deletion.is_none() || procedure.change.is_none());
+        let is_being_deleted = view.is_being_deleted();
+        if is_being_deleted {
+            procedures.retain(|procedure| procedure.change.is_none());
+        }
+
+        // M6: the request to `default` runs beside the others. Otherwise its outage would prevent adaptation.
         let mut actions = Actions {
             log: None,
             catalogue: self.step_catalogue(now, member_plan.catalogue.as_ref()),
         };
-        let is_held_up = member_plan.catalogue.is_some() && mutated(ControlMutant::AdaptationAwaitsCatalogue);
-        if self.attempt.is_none() && view.present.epoch() >= self.chosen && !is_held_up {
+        let awaits_catalogue = member_plan.catalogue.is_some() && mutated(ControlMutant::AdaptationAwaitsCatalogue);
+
+        // A view from before this node's last change would lead to a proposal for an epoch that is taken (R2).
+        if self.attempt.is_none() && view.present.epoch() >= self.chosen && !awaits_catalogue {
             self.attempt = self.select_attempt(now, view, unfinished, &procedures);
-            actions.log = self.attempt.as_mut().and_then(|attempt| attempt.remaining.pop());
+            if let Some(attempt) = &mut self.attempt {
+                // Only an outcome ends an attempt, so one without a request would block the log forever.
+                let task = attempt.procedure.task;
+                assert!(
+                    !attempt.remaining.is_empty(),
+                    "the attempt at {task:?} has no request left"
+                );
+                actions.log = attempt.remaining.pop();
+            }
         }
+        assert!(
+            !(is_being_deleted && matches!(actions.log, Some(Action::Reconfigure(_)))),
+            "M13: a keyspace is reconfigured at epoch {} during its deletion",
+            view.present.epoch()
+        );
+
+        // M5: a failure of a task that has no work left would be published as a blocker that is no longer true.
         self.failures.retain(|task, _| match task {
             Task::Catalogue => member_plan.catalogue.is_some(),
             task => procedures.iter().any(|procedure| procedure.task == *task),
         });
         let has_work = !procedures.is_empty() || member_plan.catalogue.is_some();
         self.is_busy = (has_work || view.is_changing) && self.failures.is_empty();
+
         // New members may be what the goal lacks, so its blocker counts only once they are at their target.
-        let goal_blocker = goal_plan.blocker.filter(|_| member_plan.is_empty());
+        let goal_blocker = if member_plan.is_empty() {
+            goal_plan.blocker
+        } else {
+            None
+        };
+        let deletion = is_being_deleted.then_some(Blocker::Deleting);
         let failure = self.failures.values().next().cloned();
         self.blocker = member_plan.blocker.or(deletion).or(failure).or(goal_blocker);
+
         actions
     }
 
@@ -170,12 +199,17 @@ impl LogController {
     pub fn step_down(&mut self) {
         self.goal_planner.step_down();
         self.member_planner = MemberPlanner::default();
+
+        // A request that is outstanding still gets its outcome, so it is kept. Otherwise a later request would take
+        // that outcome for its own.
         if let Some(attempt) = &mut self.attempt {
             attempt.is_interrupted = true;
         }
         (self.catalogue_request).take_if(|request| matches!(request, CatalogueRequest::Finished(_)));
+
         self.failures.clear();
-        (self.blocker, self.is_busy) = (None, false);
+        self.blocker = None;
+        self.is_busy = false;
     }
 
     /// Records the outcome of [`Actions::log`].
@@ -193,7 +227,10 @@ impl LogController {
     /// M5: returns why the log was not at its target in the last step, unless it was making progress.
     #[must_use]
     pub fn blocker(&self) -> Option<&Blocker> {
-        (self.blocker.as_ref()).filter(|_| !mutated(ControlMutant::BlockerUnpublished))
+        match &self.blocker {
+            Some(blocker) if !mutated(ControlMutant::BlockerUnpublished) => Some(blocker),
+            _ => None,
+        }
     }
 
     /// Returns whether the log is making progress, so that the next step should follow within `step_interval`.
@@ -216,19 +253,24 @@ impl LogController {
         let is_vote_check = |action: &Action| matches!(action, Action::PollVoters(_));
         let attempt = self.attempt.as_ref()?;
         let change = attempt.procedure.change.as_ref()?;
-        (!attempt.remaining.iter().any(is_vote_check)).then_some(&change.next)
+        if attempt.remaining.iter().any(is_vote_check) {
+            return None;
+        }
+        Some(&change.next)
     }
 
     /// Evaluates the outcome of the outstanding request, if it has arrived. Returns the attempt if it may continue.
     fn take_outcome(&mut self, now: Duration, view: &LeaderView) -> Option<Attempt> {
         let outcome = self.attempt.as_mut()?.outcome.take()?;
         let attempt = self.attempt.take()?;
+
         let reconfigures_next = matches!(attempt.remaining.last(), Some(Action::Reconfigure(_)));
         let result = match (outcome, &attempt.procedure.change) {
             (Outcome::Done, Some(change)) if attempt.remaining.is_empty() => {
                 self.on_chosen(change, &attempt.system, view);
                 Ok(())
             }
+            // The node has stepped down meanwhile, so its vote check and its barriers may be outdated.
             _ if attempt.is_interrupted => return None,
             // Another change has come first.
             (_, Some(change)) if change.next.epoch() <= view.present.epoch() => return None,
@@ -244,6 +286,7 @@ impl LogController {
             }
             (Outcome::Failed(cause), _) => Err(Blocker::RequestFailed { cause }),
         };
+
         if result.is_ok() && !attempt.remaining.is_empty() {
             return Some(attempt);
         }
@@ -275,6 +318,7 @@ impl LogController {
                 self.timings.retry_interval
             }
         };
+
         self.paused_until.insert(task, now + pause);
     }
 
@@ -286,11 +330,16 @@ impl LogController {
         if matches!(self.catalogue_request, Some(CatalogueRequest::Outstanding)) {
             return None;
         }
+
         if let Some(CatalogueRequest::Finished(result)) = self.catalogue_request.take() {
             let result = result.map_err(|cause| Blocker::CatalogueUnavailable { cause });
             self.finish(now, Task::Catalogue, result);
         }
-        let command = command.filter(|_| self.is_due(now, Task::Catalogue))?;
+
+        let command = command?;
+        if !self.is_due(now, Task::Catalogue) {
+            return None;
+        }
         self.catalogue_request = Some(CatalogueRequest::Outstanding);
         Some(command.clone())
     }
@@ -305,11 +354,20 @@ impl LogController {
     ) -> Option<Attempt> {
         let is_blocked = |task: Task| self.failures.contains_key(&task) && !self.is_due(now, task);
         let first = procedures.iter().find(|procedure| !is_blocked(procedure.task))?;
+
         // A task that keeps failing interrupts no other, because that one might then never finish.
         let is_urgent = first.task <= Task::Adaptation && !self.failures.contains_key(&first.task);
-        let unfinished = unfinished.filter(|attempt| procedures.contains(&attempt.procedure));
-        let unfinished = unfinished.filter(|attempt| !is_urgent || attempt.procedure.task <= Task::Adaptation);
-        unfinished.or_else(|| self.is_due(now, first.task).then(|| Attempt::new(first.clone(), view)))
+        if let Some(attempt) = unfinished
+            && procedures.contains(&attempt.procedure)
+            && (!is_urgent || attempt.procedure.task <= Task::Adaptation)
+        {
+            return Some(attempt);
+        }
+
+        if !self.is_due(now, first.task) {
+            return None;
+        }
+        Some(Attempt::new(first.clone(), view))
     }
 }
 
@@ -318,6 +376,7 @@ impl Attempt {
         let request = procedure.request.clone();
         // V7: a connection can look open for seconds after its peer has died, so the members must answer once more.
         let poll = Action::PollVoters(view.voting.iter().copied().collect());
+
         let mut remaining = match procedure.change.clone().map(Box::new) {
             None => vec![request],
             // S4, S5: the command is proposed after the present configuration was read. M9: an administrator's
@@ -329,9 +388,12 @@ impl Attempt {
             // configuration changes after the barrier, the proposal has no effect (R2).
             Some(change) => vec![request, poll, Action::Reconfigure(change)],
         };
-        remaining
-            .retain(|action| !(*action == Action::CatalogueBarrier && mutated(ControlMutant::CatalogueBarrierSkipped)));
+
+        if remaining.contains(&Action::CatalogueBarrier) && mutated(ControlMutant::CatalogueBarrierSkipped) {
+            remaining.retain(|action| *action != Action::CatalogueBarrier);
+        }
         remaining.reverse();
+
         Attempt {
             procedure,
             remaining,
@@ -349,6 +411,7 @@ fn procedures(goal_plan: &GoalPlan, member_plan: &MemberPlan) -> Vec<Procedure> 
         let change = change.cloned();
         procedures.push(Procedure { task, change, request });
     };
+
     if let Some(report) = &goal_plan.report {
         add(Task::Report, Action::Report(report.clone()), None);
     }
@@ -369,7 +432,10 @@ fn procedures(goal_plan: &GoalPlan, member_plan: &MemberPlan) -> Vec<Procedure> 
 
 /// R5: the core does not say which members are behind. They are among the new voters, if the change has any.
 fn lagging_members(view: &LeaderView, change: Option<&Reconfiguration>) -> Blocker {
-    let nodes = change.map_or_else(Vec::new, |change| awaited(view.present, &change.next));
+    let nodes = match change {
+        Some(change) => awaited(view.present, &change.next),
+        None => Vec::new(),
+    };
     if nodes.is_empty() {
         let cause = "too few voters have caught up with the leader".to_owned();
         return Blocker::RequestFailed { cause };

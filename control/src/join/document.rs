@@ -49,12 +49,14 @@ pub fn judge_document(
     if let Some((witness, _)) = find(StartReport::Started) {
         return DocumentVerdict::Used(*witness);
     }
+
     let is_silent = |node| node != me && reports.get(&node) != Some(&StartReport::NoRecord);
     let have_all_responded = !introduced.members().iter().any(|member| is_silent(member.node));
     // An earlier disk may have voted with these members, without the knowledge of the others.
     let unchecked = Voters::new(slice::from_ref(introduced), |node| node == me || is_silent(node));
     let may_hide_quorum =
         Phase::BOTH.iter().any(|phase| unchecked.has_quorum(*phase)) && !mutated(ControlMutant::SilenceMeansUnused);
+
     if find(StartReport::NotStarted).is_some() || have_all_responded || !may_hide_quorum {
         DocumentVerdict::Unused
     } else {

@@ -28,13 +28,18 @@ impl MemberHistory {
         let nodes = members.iter().map(|member| member.node);
         self.has_run = nodes.filter(|node| self.has_run(*node) || has_started(*node)).collect();
 
-        let current = members.iter().filter(|_| is_current).map(MemberId::of);
-        let before = std::mem::replace(&mut self.members, current.collect());
+        let current = if is_current {
+            members.iter().map(MemberId::of).collect()
+        } else {
+            Vec::new()
+        };
+        let before = std::mem::replace(&mut self.members, current);
         for member in &self.members {
             if before.iter().any(|known| known.node == member.node && known != member) {
                 self.replacements.entry(member.node).or_default().push(now);
             }
         }
+
         self.replacements.retain(|_, times| {
             times.retain(|time| now.since(*time) < REPLACEMENT_WINDOW);
             !times.is_empty()

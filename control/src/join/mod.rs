@@ -126,6 +126,7 @@ impl JoinError {
             let mut entries = log.configurations.iter().filter_map(|known| known.member(node));
             entries.any(|member| member.role.votes() || log.row.is_some())
         });
+
         if problems().any(|problem| matches!(problem, Problem::StillRunning(_))) {
             JoinError::StillRunning(node)
         } else if problems().all(|problem| matches!(problem, Problem::UndeleteLost(_))) {
@@ -147,18 +148,32 @@ impl JoinError {
 pub fn admit(view: &ClusterView, request: &JoinRequest, history: &MemberHistory) -> Result<Admission, JoinError> {
     let node = request.member.node;
     let present = view.default.newest().ok_or(JoinError::Starting)?;
+
+    // The earlier disk is in use, and a new incarnation would take its place in every quorum.
     if request.is_connected {
         return Err(JoinError::StillRunning(node));
     }
+
+    // V7: the earlier disk may only be unmounted. No risk is accepted, because no administrator has asked for its
+    // replacement.
     if let Err(refusal) = assess(view, &Change::ReplaceDisk(node)).admit(&[])
         && !mutated(ControlMutant::JoinUnassessed)
     {
         return Err(JoinError::of(refusal, view, node));
     }
+
     let next = with_new_incarnation(present, request.member.clone())?;
+    assert!(
+        next.epoch() > present.epoch(),
+        "R2: the admission of node {node} has epoch {}, which does not follow {}",
+        next.epoch(),
+        present.epoch()
+    );
+
     if history.is_replaced_too_often(node) {
         return Err(JoinError::TooOften(request.member.name.clone()));
     }
+
     let is_new = !history.has_run(node) || present.member(node).is_none();
     Ok(Admission { next, is_new })
 }
@@ -168,7 +183,9 @@ pub fn admit(view: &ClusterView, request: &JoinRequest, history: &MemberHistory)
 fn with_new_incarnation(present: &Configuration, joiner: Member) -> Result<Configuration, JoinError> {
     let node = joiner.node;
     let mut proposal = present.proposal().clone();
+    // An empty disk has forgotten the promises of its predecessor, so it must not vote as the same member (R9).
     let incarnation = present.next_incarnation(node);
+
     match proposal.members.iter_mut().find(|member| member.node == node) {
         Some(member) if member.name == joiner.name => member.incarnation = incarnation,
         Some(member) => {
@@ -185,5 +202,6 @@ fn with_new_incarnation(present: &Configuration, joiner: Member) -> Result<Confi
             ..joiner
         }),
     }
+
     present.followed_by(proposal).map_err(JoinError::InvalidMembers)
 }

@@ -75,8 +75,10 @@ pub enum UnsafePromotionError {
 /// Returns a node's role after its promotion. An initial member that was removed and has rejoined gets its first role.
 #[must_use]
 pub fn target_role(genesis: &Configuration, node: NodeId) -> Role {
-    let initial = genesis.member(node).map(|member| member.role);
-    initial.filter(|role| role.votes()).unwrap_or(Role::Voter)
+    match genesis.member(node) {
+        Some(initial) if initial.role.votes() => initial.role,
+        _ => Role::Voter,
+    }
 }
 
 /// Returns the configuration of `default` that gives `learner` this role, or `None` if it is a voter already.
@@ -86,19 +88,22 @@ pub fn target_role(genesis: &Configuration, node: NodeId) -> Role {
 pub fn promote(view: &ClusterView, learner: MemberId, role: Role) -> Result<Option<Configuration>, PromotionError> {
     let node = learner.node;
     let present = view.default.newest().ok_or(PromotionError::NotMember)?;
-    let member = present.member(node).filter(|member| MemberId::of(member) == learner);
-    if member.ok_or(PromotionError::NotMember)?.role.votes() {
+    let member = present.member(node).ok_or(PromotionError::NotMember)?;
+    if MemberId::of(member) != learner {
+        return Err(PromotionError::NotMember);
+    }
+    if member.role.votes() {
         return Ok(None);
     }
-    let next = with_role(
-        present,
-        node,
-        role,
-        &SystemChooser::of(&view.default, &view.round_trips),
-    )?;
+
+    let chooser = SystemChooser::of(&view.default, &view.round_trips);
+    let next = with_role(present, node, role, &chooser)?;
+
+    // The keyspaces follow the promotion (S4), and would wait for a node that has not caught up there.
     if let Some(log) = awaited_log(view, node) {
         return Err(PromotionError::NotVoting(log.name().to_owned()));
     }
+
     let change = Change::Promote {
         node,
         next: next.clone(),
@@ -122,14 +127,17 @@ fn with_role(
     for member in members.iter_mut().filter(|member| member.node == node) {
         member.role = role;
     }
+
     let next = chooser.with_members(present, members);
     let next = next.map_err(|cause| UnsafePromotionError::NoPlace {
         system: present.spec().to_string(),
         cause: Box::new(cause),
     })?;
+
     if chooser.goal.is_some() {
         return Ok(next);
     }
+
     for domain in FailureDomain::ALL {
         for phase in Phase::BOTH {
             let slack = |of: &Configuration| of.slack(phase, domain, of.universe()).ok();

@@ -120,7 +120,11 @@ impl<'a> LeadershipView<'a> {
     pub fn replacement_home(&self) -> Option<&'a str> {
         let mut members = self.members.iter().copied().chain(self.cluster);
         let is_vacant = !self.home.is_empty() && members.all(|member| member.region != self.home);
-        (self.leads() && is_vacant).then_some(if self.is_default { "" } else { self.region })
+        if !self.leads() || !is_vacant {
+            return None;
+        }
+
+        Some(if self.is_default { "" } else { self.region })
     }
 
     fn leads(&self) -> bool {
@@ -190,10 +194,19 @@ impl LeadershipController {
     /// Returns what to do at the monotonic time `now`.
     pub fn step(&mut self, now: Duration, view: &LeadershipView) -> LeadershipActions {
         self.observe(now, view);
+
         let reluctance = self.rank(view);
+        let has_changed = self.reluctance != Some(reluctance);
+        self.reluctance = Some(reluctance);
+
+        let transfer = if view.leads() {
+            self.transfer_reason(now, view.condition)
+        } else {
+            None
+        };
         LeadershipActions {
-            reluctance: (self.reluctance.replace(reluctance) != Some(reluctance)).then_some(reluctance),
-            transfer: self.transfer_reason(now, view.condition).filter(|_| view.leads()),
+            reluctance: has_changed.then_some(reluctance),
+            transfer,
             reassign_home: view.replacement_home().is_some(),
         }
     }
@@ -203,9 +216,11 @@ impl LeadershipController {
             view.home.clone_into(&mut self.home);
             self.home_changed_at = Some(now);
         }
+
         let period = self.interval * NEW_HOME_INTERVALS;
         self.home_changed_at
             .take_if(|at| now > *at + period || view.is_led_from_home());
+
         match view.condition.speed {
             Speed::Normal => self.replacement_reluctance = None,
             Speed::Slow { replacement_reluctance } => self.replacement_reluctance = Some(replacement_reluctance),
@@ -215,18 +230,22 @@ impl LeadershipController {
 
     fn rank(&self, view: &LeadershipView) -> u32 {
         let mut reluctance = base_reluctance(view.configured_reluctance, view.region, view.home);
+        // E13: a transfer goes only to a less reluctant node, so a slow node must rank behind its replacement.
         if let Some(other) = self.replacement_reluctance {
             reluctance = reluctance.max(other).saturating_add(1);
         }
-        reluctance.saturating_add(match view.condition {
-            NodeCondition { is_removed: true, .. } => REMOVED_RELUCTANCE,
-            NodeCondition { is_draining: true, .. }
-            | NodeCondition {
-                is_quarantined: true, ..
-            } => DRAINED_RELUCTANCE,
-            NodeCondition { has_permit: true, .. } | NodeCondition { is_disk_full: true, .. } => MAINTENANCE_RELUCTANCE,
-            _ => 0,
-        })
+
+        let condition = view.condition;
+        let penalty = if condition.is_removed {
+            REMOVED_RELUCTANCE
+        } else if condition.is_draining || condition.is_quarantined {
+            DRAINED_RELUCTANCE
+        } else if condition.has_permit || condition.is_disk_full {
+            MAINTENANCE_RELUCTANCE
+        } else {
+            0
+        };
+        reluctance.saturating_add(penalty)
     }
 
     fn transfer_reason(&self, now: Duration, condition: NodeCondition) -> Option<TransferReason> {

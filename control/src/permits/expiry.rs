@@ -53,6 +53,8 @@ impl PermitTimers {
     /// Starts the timers of new and renewed permits, and drops those of permits that have ended.
     pub fn observe(&mut self, now: Time, permits: &MaintenancePermits) {
         self.learned.retain(|node, _| permits.nodes.contains_key(node));
+
+        // V5: a renewal has a later slot, and so gets its full time again.
         for (node, permit) in &permits.nodes {
             if self.learned_at(*node, permit).is_none() {
                 self.learned.insert(*node, (permit.granted, now));

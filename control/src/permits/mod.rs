@@ -78,6 +78,7 @@ impl PermitRequest {
         if let Some(decision) = self.decide_without_poll(&view.permits, observations) {
             return decision;
         }
+
         let mut view = without_failed(view, observations);
         // A node that is down gets a permit more easily (V2), so one that was only slow to respond to its leader must
         // not be mistaken for it.
@@ -86,6 +87,7 @@ impl PermitRequest {
                 voting.insert(self.node);
             }
         }
+
         // Neither must one that votes on its reserve. The others that do can stand in for it.
         for log in logs_mut(&mut view) {
             let full = observations
@@ -96,6 +98,7 @@ impl PermitRequest {
                 voting.extend(full);
             }
         }
+
         // V2: if a log needs the node although all other voters run, a refusal would block upgrades forever.
         match assess(&view, &Change::Stop(self.node)).admit(&[Risk::OneNodeStops]) {
             Ok(()) => self.grant(&view.permits),
@@ -118,7 +121,11 @@ impl PermitRequest {
         {
             return Some(PermitDecision::EndUsed(end));
         }
-        (!permits.needs_check(self.node, self.kind)).then(|| self.grant(permits))
+
+        if permits.needs_check(self.node, self.kind) {
+            return None;
+        }
+        Some(self.grant(permits))
     }
 
     fn grant(&self, permits: &MaintenancePermits) -> PermitDecision {
@@ -153,6 +160,7 @@ pub fn stopped_logs(view: &ClusterView, node: NodeId, observations: &NodeObserva
         voting.retain(|voter| !in_maintenance.contains_key(voter));
         voting.insert(node);
     }
+
     let findings = assess(&view, &Change::Stop(node)).findings;
     view.logs()
         .filter(|log| findings.iter().any(|finding| finding.log == log.name()))

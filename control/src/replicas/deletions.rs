@@ -42,12 +42,17 @@ impl DeletionTimers {
 
     /// Adds the time since the last call to the deletions that are still in the catalogue, and forgets the others.
     pub(super) fn advance(&mut self, now: Duration, keyspaces: &Keyspaces) {
-        let elapsed = now.saturating_sub(self.advanced_at.replace(now).unwrap_or(now));
+        let elapsed = now.saturating_sub(self.advanced_at.unwrap_or(now));
+        self.advanced_at = Some(now);
+
         let previous = std::mem::take(&mut self.ages);
         for row in keyspaces.catalogue.values() {
-            let (number, Some(deleted)) = (row.number, row.deleted) else {
+            let number = row.number;
+            let Some(deleted) = row.deleted else {
                 continue;
             };
+
+            // S9: a keyspace that was undeleted and deleted again gets a new grace period.
             let index = previous.binary_search_by_key(&number, |age| age.number);
             let age = match index.map(|index| previous[index]) {
                 Ok(known) if known.deleted == deleted || mutated(ControlMutant::DeletionAgeInherited) => {
@@ -57,6 +62,7 @@ impl DeletionTimers {
             };
             self.ages.push(DeletionAge { number, deleted, age });
         }
+
         self.ages.sort_by_key(|age| age.number);
     }
 
@@ -65,7 +71,9 @@ impl DeletionTimers {
         if self.ages.len() == self.saved_count && (self.ages.is_empty() || now < self.saved_at + interval) {
             return None;
         }
-        (self.saved_count, self.saved_at) = (self.ages.len(), now);
+
+        self.saved_count = self.ages.len();
+        self.saved_at = now;
         Some(self.ages.clone())
     }
 

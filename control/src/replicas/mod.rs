@@ -177,7 +177,11 @@ pub fn opens_at_start(
     has_left: bool,
 ) -> bool {
     let row = keyspaces.catalogue.values().find(|row| row.number == number);
-    let is_deleted = row.map_or(number <= keyspaces.issued, |row| row.deleted.is_some());
+    let is_deleted = match row {
+        Some(row) => row.deleted.is_some(),
+        // A number that was issued and has no row is purged. A higher one is only unknown to this catalogue.
+        None => number <= keyspaces.issued,
+    };
     !is_deleted && member >= joined_as && !has_left
 }
 
@@ -201,6 +205,7 @@ impl ReplicaController {
     /// Returns the actions that are due. `now` is a monotonic time.
     pub fn step(&mut self, now: Duration, view: &ReplicaView) -> Vec<ReplicaAction> {
         self.update_targets(view);
+
         let mut actions = Vec::new();
         for (number, replica) in &view.replicas {
             // A higher number belongs to a keyspace that this node's catalogue does not have yet.
@@ -211,14 +216,21 @@ impl ReplicaController {
                 });
             }
         }
+
         for row in view.keyspaces.catalogue.values() {
             actions.extend(self.step_replica(now, view, row));
         }
         actions.extend(self.next_purge_query(now, view));
+
         self.deletions.advance(now, view.keyspaces);
         let unsaved = self.deletions.take_unsaved(now, self.timings.save_interval);
         actions.extend(unsaved.map(ReplicaAction::SaveDeletionAges));
+
         actions.extend(self.next_request());
+
+        for action in &actions {
+            assert_erases_no_running_replica(action, view);
+        }
         actions
     }
 
@@ -271,6 +283,7 @@ impl ReplicaController {
         if Arc::ptr_eq(&self.keyspaces, view.keyspaces) {
             return;
         }
+
         let mut previous = std::mem::take(&mut self.targets);
         for row in view.keyspaces.catalogue.values() {
             let joined_as = view.replicas.get(&row.number).and_then(|replica| replica.joined_as);
@@ -291,31 +304,42 @@ impl ReplicaController {
             };
             self.targets.insert(row.number, target);
         }
+
         self.purged.retain(|number| self.targets.contains_key(number));
         self.keyspaces = view.keyspaces.clone();
     }
 
     fn next_purge_query(&mut self, now: Duration, view: &ReplicaView) -> Option<ReplicaAction> {
+        // S10: a node with a full disk applies nothing in `default`, so it would never learn of the purge that frees
+        // its disk.
         if !view.is_disk_full || now < self.query_purges_at {
             return None;
         }
+
         self.query_purges_at = now + self.timings.retry_interval;
         let mut numbers: BTreeSet<u64> = view.replicas.keys().copied().collect();
         numbers.retain(|number| self.targets.contains_key(number) && !self.purged.contains(number));
-        (!numbers.is_empty()).then_some(ReplicaAction::QueryPurges(numbers))
+        if numbers.is_empty() {
+            return None;
+        }
+        Some(ReplicaAction::QueryPurges(numbers))
     }
 
     /// S10: stops and erases the replica of a keyspace that a peer has reported as purged.
     fn step_purged_replica(&mut self, now: Duration, view: &ReplicaView, row: &Keyspace) -> Option<ReplicaAction> {
-        let (target, replica) = (self.targets.get_mut(&row.number)?, view.replicas.get(&row.number)?);
+        let target = self.targets.get_mut(&row.number)?;
+        let replica = view.replicas.get(&row.number)?;
+
         if replica.running.is_some() {
             return Some(ReplicaAction::Stop(row.number));
         }
+
         if target.is_erased || now < target.erase_at {
             return None;
         }
         target.erase_at = now + self.timings.retry_interval;
-        let (row, member) = (row.clone(), replica.joined_as.max(target.member)?);
+        let row = row.clone();
+        let member = replica.joined_as.max(target.member)?;
         Some(ReplicaAction::ErasePurged { row, member })
     }
 
@@ -323,35 +347,46 @@ impl ReplicaController {
         if self.is_purged(row.number) {
             return self.step_purged_replica(now, view, row);
         }
+
         let target = self.targets.get_mut(&row.number)?;
         // S8: a recovery may have made a departed replica the only voter. The catalogue learns that from the replica.
         let recovered = view
             .recovery
             .and_then(|record| record.logs.get(&row.id))
             .map(|log| Epoch(log.epoch));
-        let erasure = target
-            .erasure
-            .filter(|_| recovered.is_none_or(|epoch| row.is_settled_at(epoch)));
+        let erasure = match recovered {
+            Some(epoch) if !row.is_settled_at(epoch) => None,
+            _ => target.erasure,
+        };
+
         if let Some(running) = view.replicas.get(&row.number).and_then(|replica| replica.running) {
             target.start_at = Duration::ZERO;
             // The catalogue may lag behind the keyspace's own configuration, so only a later identity counts.
             let must_stop = row.deleted.is_some() || erasure.is_some() || running.member < target.member;
             return must_stop.then_some(ReplicaAction::Stop(row.number));
         }
+
         if let Some(Erasure { incarnation, .. }) = erasure
             && !target.is_erased
             && now >= target.erase_at
         {
             target.erase_at = now + self.timings.retry_interval;
-            let (row, node) = (row.clone(), self.node);
-            let member = MemberId { node, incarnation };
-            return Some(ReplicaAction::Erase { row, member });
+            let member = MemberId {
+                node: self.node,
+                incarnation,
+            };
+            return Some(ReplicaAction::Erase {
+                row: row.clone(),
+                member,
+            });
         }
+
         // A purged keyspace occupies its name until its replica has stopped.
         let mut running = view.replicas.values().filter_map(|replica| replica.running);
         if row.deleted.is_some() || now < target.start_at || running.any(|running| running.name == row.name) {
             return None;
         }
+
         let was_deleted = std::mem::take(&mut target.was_deleted);
         let is_recovered = recovered > target.epoch
             && now >= target.reopen_at
@@ -364,6 +399,7 @@ impl ReplicaController {
             target.reopen_at = now + self.timings.retry_interval;
             return Some(ReplicaAction::Reopen(row.number));
         }
+
         // A disk becomes trusted within seconds of a start, and the node should then join without a delay.
         if view.is_trusted {
             target.start_at = now + self.timings.retry_interval;
@@ -387,6 +423,7 @@ impl ReplicaController {
             }
             (_, None) => self.find_unreported_erasure().map(|report| report.encode()),
         };
+
         self.request = match command {
             Some(_) => RequestState::Proposing,
             None => RequestState::Idle,
@@ -404,4 +441,18 @@ impl ReplicaController {
             })
         })
     }
+}
+
+/// Checks one planned action. A replica that still runs would keep voting after its promises are erased.
+fn assert_erases_no_running_replica(action: &ReplicaAction, view: &ReplicaView) {
+    let number = match action {
+        ReplicaAction::Remove(number) => *number,
+        ReplicaAction::Erase { row, .. } | ReplicaAction::ErasePurged { row, .. } => row.number,
+        _ => return,
+    };
+    let running = view.replicas.get(&number).and_then(|replica| replica.running);
+    assert!(
+        running.is_none(),
+        "keyspace {number} is erased while its replica runs: {running:?}"
+    );
 }

@@ -24,9 +24,12 @@ impl PurgeQuery {
     /// Returns the numbers that are purged according to `keyspaces`, the catalogue of the responder in `cluster`.
     #[must_use]
     pub fn answer(&self, cluster: ClusterId, keyspaces: &Keyspaces) -> BTreeSet<u64> {
+        // S10: another cluster assigns the same numbers to other keyspaces.
         if cluster.0 != self.cluster_id && !mutated(ControlMutant::ForeignPurgeReported) {
             return BTreeSet::new();
         }
+
+        // S10: a number beyond the last one issued is missing only because this catalogue is behind.
         let mut purged = self.numbers.clone();
         purged.retain(|number| *number <= keyspaces.issued || mutated(ControlMutant::UnknownKeyspacePurged));
         for row in keyspaces.catalogue.values() {
