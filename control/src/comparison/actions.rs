@@ -66,6 +66,7 @@ impl Comparator {
     /// Evaluates the reports, and returns what to do.
     pub fn step(&mut self, view: &ComparisonView) -> Option<ComparisonAction> {
         self.evaluate(view);
+
         if self.record.state.is_rejected() {
             let waited = view.now.saturating_sub(*self.outvoted_since.get_or_insert(view.now));
             let delay = if view.is_leader {
@@ -73,17 +74,25 @@ impl Comparator {
             } else {
                 REPAIR_DELAY
             };
+
             let planned = self.plan_repair(view);
             self.blocker = planned.err();
             if let Ok(trim_slot) = planned
                 && waited >= delay
             {
+                assert!(
+                    trim_slot <= self.applied(),
+                    "C15: a repair trims the journal up to slot {trim_slot}, but only {} is applied",
+                    self.applied()
+                );
                 let state = self.record.state.id;
                 return Some(ComparisonAction::Repair { state, trim_slot });
             }
         } else {
-            (self.outvoted_since, self.blocker) = (None, None);
+            self.outvoted_since = None;
+            self.blocker = None;
         }
+
         if !self.is_hash_due(view) {
             self.attempts = 0;
         }
@@ -94,18 +103,17 @@ impl Comparator {
     pub fn claim_hash(&mut self, view: &ComparisonView) -> bool {
         let should_hash = self.should_hash(view);
         if should_hash {
-            (self.attempts, self.idle_since) = (self.attempts.saturating_add(1), view.now);
+            self.attempts = self.attempts.saturating_add(1);
+            self.idle_since = view.now;
         }
         should_hash
     }
 
     /// Returns the slot of the newest hash, if a replica is still computing it. Another hash would cancel it.
     pub(super) fn running_hash(&self) -> Option<u64> {
-        let running = self.reports.values().filter_map(|report| report.hashing);
-        running
-            .chain(self.hashing)
-            .max()
-            .filter(|slot| *slot >= self.hashed_slot())
+        let of_peers = self.reports.values().filter_map(|report| report.hashing);
+        let newest = of_peers.chain(self.hashing).max()?;
+        (newest >= self.hashed_slot()).then_some(newest)
     }
 
     fn should_hash(&self, view: &ComparisonView) -> bool {
@@ -117,13 +125,17 @@ impl Comparator {
     }
 
     fn is_hash_due(&self, view: &ComparisonView) -> bool {
-        let (own, hashed) = (&self.record.state, self.hashed_slot());
+        let own = &self.record.state;
+        let hashed = self.hashed_slot();
         // A clock that was set back must not postpone the next hash.
         let age = Duration::from_secs(view.unix_seconds.abs_diff(own.hashed_at));
         let is_old = own.hashed_at > 0 && age >= HASH_INTERVAL + role_delay(view);
+
         let mut of_peers = self.reports.values().filter_map(|report| report.rows);
         let is_missing = own.rows.is_none() || of_peers.any(|rows| hashed < rows.slot && rows.slot <= self.applied());
         let is_unconfirmed = hashed < self.record.mismatch_slot.max(self.record.trusted_slot);
+
+        // Hashes are comparable only within one release, so a missing one waits for the end of an upgrade.
         !view.peers.is_empty() && (is_old || is_unconfirmed || (is_missing && !self.do_releases_differ(view)))
     }
 
@@ -132,14 +144,19 @@ impl Comparator {
         if let Some(blocker) = view.disk_blocker {
             return Err(blocker);
         }
+
         let basis = self
             .find_majority(view)
             .or_else(|blocker| self.find_trusted_peer().ok_or(blocker))?;
+
         // Otherwise this state may be the only copy of acknowledged writes, and no snapshot would reach the journal.
         let mut right = self.reports.iter().filter(|(peer, _)| !basis.wrong.contains(peer));
         if !right.any(|(_, report)| report.applied() >= view.trimmed) {
             return Err(RepairBlocker::NoMajority);
         }
+
+        // C15: replicas are repaired one at a time, in node order. Each has no state until its snapshot arrives, so
+        // overlapping repairs would leave fewer copies of the data.
         let must_wait = self.reports.iter().any(|(peer, report)| match report.standing {
             Standing::Repairing => true,
             Standing::Outvoted => *peer < self.node && !report.is_blocked,
@@ -149,6 +166,7 @@ impl Comparator {
         if must_wait && !mutated(ControlMutant::RepairsOverlap) {
             return Err(RepairBlocker::OtherReplica);
         }
+
         if mutated(ControlMutant::RepairReplaysLog) {
             return Ok(0);
         }
@@ -161,10 +179,12 @@ impl Comparator {
         if self.do_releases_differ(view) {
             return Err(RepairBlocker::ReleasesDiffer);
         }
-        let rows = self
-            .tally_rows()
-            .filter(|rows| rows.is_in_minority() && self.record.state.is_outvoted);
-        let rows = rows.ok_or(RepairBlocker::NoMajority)?;
+
+        let rows = self.tally_rows().ok_or(RepairBlocker::NoMajority)?;
+        if !rows.is_in_minority() || !self.record.state.is_outvoted {
+            return Err(RepairBlocker::NoMajority);
+        }
+
         let wrong = rows.peers.iter().filter(|(_, value)| Some(**value) != rows.majority);
         Ok(RepairBasis {
             slot: rows.slot(),
@@ -176,7 +196,11 @@ impl Comparator {
         self.record.state.mismatches.iter().find_map(|(peer, mismatch)| {
             let report = self.reports.get(peer).filter(|report| report.state == mismatch.state)?;
             let can_supply = !report.standing.is_suspect() && report.applied() >= mismatch.slot;
-            (mismatch.is_overruled() && can_supply).then(|| RepairBasis {
+            if !mismatch.is_overruled() || !can_supply {
+                return None;
+            }
+
+            Some(RepairBasis {
                 slot: mismatch.slot,
                 wrong: report.decisions.keys().copied().collect(),
             })

@@ -34,9 +34,14 @@ impl Comparator {
     pub fn on_promise(&mut self, last_vote: Option<u64>, window_end: u64) -> bool {
         let slots = &mut self.record.elections;
         slots.window_end = slots.window_end.max(window_end);
-        let new_vote = last_vote.filter(|slot| *slot > slots.reported);
-        slots.reported = new_vote.unwrap_or(slots.reported);
-        new_vote.is_some()
+
+        if let Some(slot) = last_vote
+            && slot > slots.reported
+        {
+            slots.reported = slot;
+            return true;
+        }
+        false
     }
 
     /// Adopts what the peers know about elections.
@@ -72,6 +77,8 @@ impl Comparator {
             Some(report) => (report.elections.matched, report.standing),
             None => (own.matched, self.standing()),
         };
+
+        // A member that is silent may know of later votes, so the whole first window is then in doubt.
         let do_all_report = self.peers.iter().all(|peer| self.reports.contains_key(peer));
         let last = if do_all_report { own.reported } else { own.last() };
         // A later election does not reopen a decided mismatch.

@@ -49,7 +49,12 @@ impl Comparator {
         let learners = view.learners.iter().filter_map(|learner| self.reports.get(learner));
         self.empty_learners = learners.filter(|report| report.digests.is_empty()).count();
         self.merge_election_slots();
-        let (known_mismatch, before, digests) = (self.record.mismatch_slot, self.standing(), self.list_digests());
+
+        let known_mismatch = self.record.mismatch_slot;
+        let before = self.standing();
+        let digests = self.list_digests();
+
+        // Matches are recorded first, because they decide whether a majority at a later slot counts (C16, C18).
         for own in digests.iter().rev() {
             let tally = self.tally(*own, |report| &report.digests);
             if tally.is_unanimous || tally.majority == Some(own.value) {
@@ -59,33 +64,41 @@ impl Comparator {
                 self.confirm_fetched(own.slot, |peer| tally.matches(peer));
             }
         }
+
         let rows = self.tally_rows();
         self.adopt_decisions(rows.as_ref());
         self.end_resolved_mismatches(rows.as_ref());
+
         for own in digests {
             let tally = self.tally(own, |report| &report.digests);
             self.record_mismatches(&tally, view);
             // A peer that has stopped applying keeps matching at an old slot.
             let is_current = own.slot > self.digests_agreed_slot || own.slot == self.applied();
             if tally.is_unanimous && is_current && self.record.state.mismatches.is_empty() {
-                (self.digests_agreed_slot, self.digests_agreed_at) = (own.slot, view.unix_seconds);
+                self.digests_agreed_slot = own.slot;
+                self.digests_agreed_at = view.unix_seconds;
             }
         }
+
         if let Some(rows) = &rows {
             self.record_mismatches(rows, view);
             let record = &mut self.record;
             record.state.is_independent |= rows.is_won() || rows.is_unanimous;
+
             // The peer that differed may have failed since.
             for mismatch in record.state.mismatches.values_mut() {
                 mismatch.is_decided |= rows.is_won() && mismatch.slot <= rows.own.slot;
             }
+
             if rows.is_unanimous && rows.own.slot > record.agreed_slot {
-                (record.agreed_slot, record.agreed_at) = (rows.own.slot, record.state.hashed_at);
+                record.agreed_slot = rows.own.slot;
+                record.agreed_at = record.state.hashed_at;
             }
             if rows.peers.keys().any(|peer| !rows.matches(*peer)) {
                 record.mismatch_slot = record.mismatch_slot.max(rows.own.slot);
             }
         }
+
         // A peer may have replaced its state before this replica has seen the difference.
         for report in self.reports.values() {
             self.record.mismatch_slot = self.record.mismatch_slot.max(report.mismatch_slot);
@@ -94,7 +107,15 @@ impl Comparator {
         if self.record.mismatch_slot > known_mismatch {
             self.record.mismatch_at = view.unix_seconds;
         }
+
         self.distrust_backups_if_decided(before);
+
+        assert!(
+            !self.record.state.is_outvoted || !self.record.state.mismatches.is_empty(),
+            "C13: node {} is outvoted at slot {}, but differs from no peer",
+            self.node,
+            self.applied()
+        );
     }
 
     /// C14: the archive needs a new base as soon as the right state is known. The wrong one may never be repaired.
@@ -128,22 +149,30 @@ impl Comparator {
         for (peer, report) in self.reports.iter().filter(|(peer, _)| self.peers.contains(peer)) {
             if let Some(checksum) = checksums(report).iter().find(|checksum| checksum.slot == own.slot) {
                 peers.insert(*peer, checksum.value);
+                // C13: a copied state has every error of its source, so it has no vote until it is confirmed.
                 let counts = report.is_independent || mutated(ControlMutant::CopyOutvotes);
-                votes.entry(checksum.value).or_default().extend(counts.then_some(*peer));
+                let voters = votes.entry(checksum.value).or_default();
+                if counts {
+                    voters.push(*peer);
+                }
             }
         }
+
+        // C13: silent members count too. Otherwise a wrong minority could outvote a right replica in a partition.
         let replicas = 1 + if mutated(ControlMutant::RespondersOutvote) {
             peers.len()
         } else {
             self.peers.len() - self.empty_learners
         };
         let majority = votes.iter().find(|(_, voters)| 2 * voters.len() > replicas);
+
         let is_decisive = majority.is_some_and(|(value, voters)| {
             let all = peers.iter().chain([(&self.node, &own.value)]);
             let mut differing = all.filter(|(_, other)| *other != value);
             2 * self.count_independent(voters, own.slot) > replicas
                 && !differing.any(|(replica, _)| self.may_differ_by_election(*replica))
         });
+
         Tally {
             own,
             is_unanimous: votes.len() == 1 && peers.len() == self.peers.len(),
@@ -156,6 +185,7 @@ impl Comparator {
     fn record_mismatches(&mut self, tally: &Tally, view: &ComparisonView) {
         // During an upgrade, the majority only shows which release is more common.
         self.record.state.is_outvoted |= tally.is_lost() && !self.do_releases_differ(view);
+
         for peer in tally.peers.keys().filter(|peer| !tally.matches(**peer)) {
             let found = Mismatch::new(self.reports[peer].state, tally.own.slot);
             let mismatch = self.record.state.mismatches.entry(*peer).or_insert(found);
@@ -176,9 +206,11 @@ impl Comparator {
             // An outvoted state does not become right when the replicas that outvoted it are gone.
             !is_refuted && (own.is_outvoted || mismatch.is_overruled() || (self.peers.contains(peer) && !is_replaced))
         });
+
         if rows.is_some_and(|rows| rows.is_unanimous && rows.own.slot > self.record.mismatch_slot) {
             own.mismatches.clear();
         }
+
         own.is_outvoted &= !own.mismatches.is_empty();
         if own.mismatches.len() < before {
             self.distrust_backups();

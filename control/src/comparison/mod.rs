@@ -199,6 +199,7 @@ impl Comparator {
     pub fn on_open(&mut self, now: Duration, opened: OpenedState<'_>) {
         if self.record.state.id != opened.id {
             let last_slot = self.applied().max(self.record.mismatch_slot);
+            // C14: a backup may have been taken from the replaced state, which may have been wrong.
             if !self.record.state.mismatches.is_empty() {
                 self.record.trusted_slot = self.record.trusted_slot.max(last_slot + 1);
             }
@@ -211,10 +212,14 @@ impl Comparator {
                 ..StateRecord::default()
             };
         }
+
         let state = &mut self.record.state;
+        // Hashes of rows are comparable only within one release.
         if state.release != opened.release {
-            (state.release, state.rows) = (opened.release.to_owned(), None);
+            state.release = opened.release.to_owned();
+            state.rows = None;
         }
+
         *self = Comparator {
             idle_since: now,
             ..Comparator::new(self.node, self.record.clone())
@@ -234,7 +239,8 @@ impl Comparator {
     pub fn begin_hash(&mut self, now: Duration, slot: u64) -> bool {
         let is_new = slot > self.hashed_slot();
         if is_new {
-            (self.hashing, self.idle_since) = (Some(slot), now);
+            self.hashing = Some(slot);
+            self.idle_since = now;
         }
         is_new
     }
@@ -246,7 +252,8 @@ impl Comparator {
             && self.hashing.take_if(|running| *running == slot).is_some()
             && let Some(value) = hash
         {
-            (own.rows, own.hashed_at) = (Some(Checksum { slot, value }), unix_seconds);
+            own.rows = Some(Checksum { slot, value });
+            own.hashed_at = unix_seconds;
         }
     }
 

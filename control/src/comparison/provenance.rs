@@ -21,7 +21,8 @@ impl Comparator {
     /// Records that `peer` supplies the entries of `page`, and has those up to `available`. Returns whether the record
     /// must be stored before the journal's next write.
     pub fn on_fetched(&mut self, peer: NodeId, page: RangeInclusive<u64>, available: u64) -> bool {
-        let (first, page_end) = (*page.start().max(&(self.applied() + 1)), *page.end());
+        let first = *page.start().max(&(self.applied() + 1));
+        let page_end = *page.end();
         let is_covered = |fetched: &FetchedEntries| {
             fetched.sources.contains(&peer) && fetched.first <= first && page_end <= fetched.last
         };
@@ -31,13 +32,16 @@ impl Comparator {
         {
             return false;
         }
+
         // The range includes the following pages, so that they need not wait for the record again.
-        let (sources, last) = (BTreeSet::new(), page_end.max(available));
+        let sources = BTreeSet::new();
+        let last = page_end.max(available);
         let fetched = self
             .record
             .fetched
             .get_or_insert(FetchedEntries { sources, first, last });
-        (fetched.first, fetched.last) = (fetched.first.min(first), fetched.last.max(last));
+        fetched.first = fetched.first.min(first);
+        fetched.last = fetched.last.max(last);
         fetched.sources.insert(peer);
         true
     }
@@ -50,6 +54,7 @@ impl Comparator {
         if !standing.is_quarantined() || mutated(ControlMutant::OutvotedLogServed) {
             return false;
         }
+
         // A peer that has compared this slot asks for it only if a crash made it forget that the slot is chosen.
         let is_contradicted = standing == Standing::Outvoted
             && slot <= self.record.mismatch_slot
@@ -61,10 +66,8 @@ impl Comparator {
     /// Confirms the entries up to `slot` of this replica, and of the peers that match it there.
     pub(super) fn confirm_fetched(&mut self, slot: u64, matches: impl Fn(NodeId) -> bool) {
         let peers = self.reports.iter_mut().filter(|(peer, _)| matches(**peer));
-        for fetched in peers
-            .map(|(_, report)| &mut report.fetched)
-            .chain([&mut self.record.fetched])
-        {
+        let of_peers = peers.map(|(_, report)| &mut report.fetched);
+        for fetched in of_peers.chain([&mut self.record.fetched]) {
             fetched.take_if(|fetched| {
                 fetched.first = fetched.first.max(slot + 1);
                 fetched.first > fetched.last
@@ -78,9 +81,14 @@ impl Comparator {
         let all = peers.chain([(self.node, &self.record.fetched)]);
         let fetched = all.map(|(node, fetched)| (node, fetched.as_ref().filter(|fetched| fetched.first <= slot)));
         let fetched = fetched.collect();
+
         let mut origins = Vec::from_iter(replicas.iter().filter_map(|replica| find_origins(*replica, &fetched)));
         origins.sort_by_key(BTreeSet::len);
-        let (mut counted, mut count) = (BTreeSet::new(), 0);
+
+        // Replicas whose origins are disjoint cannot share an error. A greedy choice may find too few of them, which
+        // can only keep a mismatch undecided.
+        let mut counted = BTreeSet::new();
+        let mut count = 0;
         for nodes in origins {
             if nodes.is_disjoint(&counted) {
                 counted.extend(nodes);
@@ -93,7 +101,8 @@ impl Comparator {
 
 /// Returns the nodes whose errors `replica` may have, or `None` if one of them has not reported its own sources.
 fn find_origins(replica: NodeId, fetched: &BTreeMap<NodeId, Option<&FetchedEntries>>) -> Option<BTreeSet<NodeId>> {
-    let (mut origins, mut pending) = (BTreeSet::new(), vec![replica]);
+    let mut origins = BTreeSet::new();
+    let mut pending = vec![replica];
     while let Some(node) = pending.pop() {
         if origins.insert(node) {
             pending.extend(fetched.get(&node)?.iter().flat_map(|fetched| &fetched.sources));

@@ -41,9 +41,11 @@ pub(super) struct RecentDigests {
 
 impl RecentDigests {
     pub(super) fn push(&mut self, digest: Checksum) {
+        // The history is indexed by the distance from the newest slot, so it must have no gap.
         if digest.slot != self.newest().slot + 1 {
             self.history.clear();
         }
+
         let levels = digest.slot.trailing_zeros() as usize / 2 + 1;
         self.levels[..levels.min(DIGEST_LEVELS)].fill(digest);
         self.history.truncate(DIGEST_HISTORY - 1);
@@ -60,6 +62,7 @@ impl RecentDigests {
             let age = usize::try_from(self.newest().slot.checked_sub(slot)?).ok()?;
             self.history.get(age).map(|&value| Checksum { slot, value })
         });
+
         let all = self.levels.into_iter().chain(extra.take(MAX_EXTRA_DIGESTS));
         let mut digests = Vec::from_iter(all.filter(|digest| digest.slot > 0));
         digests.sort_by_key(|digest| std::cmp::Reverse(digest.slot));
@@ -133,7 +136,8 @@ impl Comparator {
     /// Returns whether a comparison of rows or a mismatch is waiting for a new report of `peer`.
     #[must_use]
     pub fn awaits_report(&self, peer: NodeId) -> bool {
-        let (own, report) = (&self.record.state, self.reports.get(&peer));
+        let own = &self.record.state;
+        let report = self.reports.get(&peer);
         !own.mismatches.is_empty()
             || report.and_then(|report| report.rows) != own.rows
             || report.is_some_and(|report| report.hashing.is_some() || report.standing != Standing::Consistent)

@@ -98,8 +98,10 @@ impl Comparator {
     /// Returns the status.
     #[must_use]
     pub fn status(&self) -> ComparisonStatus {
-        let (record, rows) = (&self.record, self.tally_rows());
+        let record = &self.record;
+        let rows = self.tally_rows();
         let select = |holds: &dyn Fn(&NodeId) -> bool| self.peers.iter().copied().filter(holds).collect();
+
         let overruled = record
             .state
             .mismatches

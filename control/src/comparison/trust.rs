@@ -50,16 +50,26 @@ impl Comparator {
     /// # Errors
     /// Fails if the state is known to be wrong or incomplete.
     pub fn trust(&mut self) -> Result<(), TrustError> {
+        // C17: a majority prevails over an administrator's decision.
         if self.record.state.is_outvoted {
             return Err(TrustError::Outvoted);
         }
         if self.record.repair_slot > 0 {
             return Err(TrustError::Repairing);
         }
+
         let before = self.standing();
+        // The generation exceeds that of the opposite decision, so the decision that knew of the other holds.
         for mismatch in self.record.state.mismatches.values_mut() {
             mismatch.own_generation = mismatch.own_generation.max(mismatch.peer_generation.saturating_add(1));
         }
+
+        assert!(
+            !self.record.state.is_rejected(),
+            "C17: a trusted replica is still rejected: {:?}",
+            self.record.state.mismatches
+        );
+
         self.distrust_backups_if_decided(before);
         Ok(())
     }
@@ -67,25 +77,29 @@ impl Comparator {
     /// Returns the decisions for this replica. A majority against it voids them.
     pub(super) fn list_decisions(&self) -> BTreeMap<NodeId, TrustDecision> {
         let own = &self.record.state;
-        let all = own.mismatches.iter().map(|(peer, mismatch)| {
-            let (state, slot, generation) = (mismatch.state, mismatch.slot, mismatch.own_generation);
-            (
-                *peer,
-                TrustDecision {
-                    state,
-                    slot,
-                    generation,
-                },
-            )
-        });
-        all.filter(|(_, decision)| decision.generation > 0 && !own.is_outvoted)
-            .collect()
+        let mut decisions = BTreeMap::new();
+        if own.is_outvoted {
+            return decisions;
+        }
+
+        for (peer, mismatch) in &own.mismatches {
+            if mismatch.own_generation > 0 {
+                let decision = TrustDecision {
+                    state: mismatch.state,
+                    slot: mismatch.slot,
+                    generation: mismatch.own_generation,
+                };
+                decisions.insert(*peer, decision);
+            }
+        }
+        decisions
     }
 
     /// Records the peers' decisions against this state, and shares those of peers that have the same rows.
     pub(super) fn adopt_decisions(&mut self, rows: Option<&Tally>) {
         let own = &mut self.record.state;
         for (peer, report) in &self.reports {
+            // C17: a decision names one state. Otherwise it would also reject the state that repairs that one.
             let against = report.decisions.get(&self.node);
             let against =
                 against.filter(|against| against.state == own.id || mutated(ControlMutant::TrustOutlivesState));
@@ -96,12 +110,14 @@ impl Comparator {
                     *mismatch = found;
                 }
             }
+
             if let Some(mismatch) = own.mismatches.get_mut(peer) {
                 if mismatch.state == report.state {
                     mismatch.peer_generation = against.map_or(0, |decision| decision.generation);
                 }
                 continue;
             }
+
             for (other, decision) in &report.decisions {
                 if let Some(mismatch) = own.mismatches.get_mut(other)
                     && mismatch.state == decision.state

@@ -93,6 +93,7 @@ fn find(reports: &[LinkReport], confirms: impl Fn(&LinkReport, Duration) -> bool
         working.any(|link| [link.from, link.to].contains(&node) && link.overlap(down) >= CONFIRMATION_TIME)
     };
     let table = LinkTable(reports.iter().map(|link| ((link.from, link.to), link)).collect());
+
     let mut ages = BTreeMap::new();
     for link in reports.iter().filter(|link| !link.is_direct) {
         let ends = [link.from, link.to];
@@ -104,6 +105,7 @@ fn find(reports: &[LinkReport], confirms: impl Fn(&LinkReport, Duration) -> bool
             *age = link.age.max(*age);
         }
     }
+
     ages.into_iter()
         .map(|(nodes, age)| table.describe(nodes, age))
         .collect()
@@ -128,6 +130,7 @@ impl LinkTable<'_> {
             let is_usable = |link: &LinkReport| link.is_direct && link.forwards;
             nodes.iter().all(|end| self.both([*end, *via], is_usable))
         };
+
         FailedLink {
             nodes,
             age,

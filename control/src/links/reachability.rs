@@ -28,6 +28,7 @@ impl Reachability {
     pub(crate) fn new(links: &[FailedLink], configurations: &[Configuration]) -> Reachability {
         let is_member = |node: &NodeId| configurations.iter().any(|known| known.member(*node).is_some());
         let newest = configurations.iter().max_by_key(|known| known.epoch());
+
         let links = links.iter().filter(|_| !mutated(ControlMutant::FailedLinksIgnored));
         let links = links.filter(|link| link.nodes.iter().all(is_member)).map(|link| {
             let forwarders = link.forwarders.iter().copied();
@@ -74,6 +75,7 @@ impl Reachability {
                 [true, true] => Capability::ElectAndCommit,
             }
         });
+        // The leader needs its quorums in every configuration that is not retired (R10), so the worst one decides.
         capabilities.min().unwrap_or(Capability::Nothing)
     }
 
@@ -100,6 +102,7 @@ impl Reachability {
     ) -> u32 {
         let members = voters.iter().flat_map(|(known, _)| known.members()).chain(cluster);
         let units = units(members, domain);
+
         // Each combination is extended only by later units, so that it occurs once.
         let mut survived = vec![(lost.clone(), 0)];
         for count in 0..limit {
@@ -116,6 +119,7 @@ impl Reachability {
             }
             survived = extended;
         }
+
         limit
     }
 }

@@ -55,6 +55,7 @@ pub fn authorize_call(caller: NodeId, kind: CallKind, known: &KnownMembers, chec
     match (kind, check) {
         (CallKind::OwnMembership, _) => CallDecision::Serve,
         (CallKind::Status, _) if member.is_some() || known.listed.contains(&caller) => CallDecision::Serve,
+        // U7: this node's members may be outdated, so it could otherwise serve a removed node, or reject a new one.
         (_, MembershipCheck::NotTried) => CallDecision::CatchUp,
         // The caller may be a new member, and M1 and U5 rely on the responses of lagging nodes too.
         (CallKind::Status, MembershipCheck::Unavailable) => CallDecision::Serve,

@@ -55,6 +55,7 @@ pub enum RevocationError {
 pub fn check_revocation(view: &ClusterView, revocation: &Revocation) -> Result<(), RevocationError> {
     let node = revocation.node;
     let is_member = |node| view.default.newest().is_none_or(|newest| newest.member(node).is_some());
+
     // Even `force` does not allow this: if it took the quorum of `default`, nothing could undo it.
     if revocation.issued_before == ALL_CERTIFICATES {
         if is_member(node) {
@@ -64,13 +65,16 @@ pub fn check_revocation(view: &ClusterView, revocation: &Revocation) -> Result<(
             return Err(RevocationError::RemovalPending(node));
         }
     }
+
     let is_renewed = revocation.in_use >= Some(revocation.issued_before);
     if is_renewed || revocation.force || mutated(ControlMutant::NeededNodeRevoked) {
         return Ok(());
     }
+
     if is_member(node) {
         return Err(RevocationError::NotRenewed(node));
     }
+
     // A deleted keyspace does not follow the members, so waiting for it would not help.
     let can_undelete = |log: &LogView| Voters::new(&log.configurations, is_member).missing_quorum().is_none();
     let needs = |log: &&LogView| lists(log, node) && !(log.is_deleted() && can_undelete(log));

@@ -33,6 +33,7 @@ pub fn decide_token(reports: &[TokenReport], chosen: u64, may_be_outdated: bool)
     if mutated(ControlMutant::OutdatedTokenAccepted) && reports.iter().any(|report| report.exists) {
         return TokenDecision::Valid;
     }
+
     match reports.iter().max_by_key(|report| (report.applied, report.exists)) {
         Some(newest) if newest.applied < chosen && may_be_outdated => TokenDecision::Unconfirmed,
         Some(newest) if newest.exists => TokenDecision::Valid,

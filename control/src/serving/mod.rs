@@ -121,14 +121,20 @@ pub fn check_join(keyspace: &str, own: TenantCa, reports: &[ServingReport]) -> R
     if own.is_configured() {
         return Ok(());
     }
+
     if reports.iter().any(ServingReport::requires_ca) && !mutated(ControlMutant::TenantCaDropped) {
         return Err(ServingError::MissingCa {
             keyspace: keyspace.to_owned(),
             nodes: "this node".to_owned(),
         });
     }
+
+    // Silence proves nothing: a replica without the CA would accept clients that the others reject.
     let is_known = reports.iter().any(|report| report.has_replica) || mutated(ControlMutant::SilenceMeansNoCa);
-    is_known.then_some(()).ok_or(ServingError::NoReplicaResponded)
+    if !is_known {
+        return Err(ServingError::NoReplicaResponded);
+    }
+    Ok(())
 }
 
 /// A member of a keyspace before or after a move.
@@ -153,6 +159,7 @@ pub fn check_move(keyspace: &str, present: &[MoveMember], planned: &[MoveMember]
             .filter(is_new)
             .filter_map(|member| Some((member.name, member.report?)))
     };
+
     // U11: a waiver takes effect only if every member has one.
     let is_waived = planned
         .iter()
@@ -166,10 +173,12 @@ pub fn check_move(keyspace: &str, present: &[MoveMember], planned: &[MoveMember]
             nodes: without_ca.join(", "),
         });
     }
+
     let lacks_address = |member: &MoveMember| member.report.is_some_and(|report| !report.has_address);
     if provides(|report| report.has_address) && planned.iter().all(lacks_address) {
         return Err(ServingError::NoAddress(keyspace.to_owned()));
     }
+
     match added().find_map(|(name, report)| Some((name.to_owned(), report.backup_error.clone()?))) {
         Some((node, cause)) if provides(|report| report.backup_error.is_none()) => {
             Err(ServingError::NoBackupAccess { node, cause })

@@ -30,6 +30,7 @@ impl Causes {
             let mut members = cluster.iter().filter(|member| member.region == *region);
             members.clone().count() > 1 && members.all(|member| self.down.contains_key(&member.node))
         };
+
         let mut names = Vec::new();
         for (node, name) in &self.down {
             let member = cluster.iter().find(|member| member.node == *node);
@@ -39,12 +40,14 @@ impl Causes {
                 names.push(name);
             }
         }
+
         let down = match names.as_slice() {
             [] => None,
             [name] => Some(format!("{name} is down")),
             _ if names.len() > MAX_NAMES => Some(format!("{} nodes are down", self.down.len())),
             [names @ .., last] => Some(format!("{} and {last} are down", names.join(", "))),
         };
+
         let mut parts: Vec<String> = down.into_iter().chain(self.others.iter().cloned()).collect();
         if parts.len() > MAX_CAUSES {
             let omitted = parts.split_off(MAX_CAUSES).len();

@@ -31,6 +31,7 @@ impl Consistency {
             agreed_slot: status.agreed_slot,
             agreed_unix_seconds: status.rows_agreed_unix_seconds,
         };
+
         match status.standing {
             Standing::Consistent | Standing::Majority => consistency.diverged.extend(&status.differing),
             Standing::Disputed => consistency.disputed.extend(status.differing.iter().chain([&node])),
@@ -46,14 +47,15 @@ impl Consistency {
             member.map_or_else(|| format!("node {node}"), |member| member.name.clone())
         };
         let list = |nodes: &BTreeSet<NodeId>| Vec::from_iter(nodes.iter().map(name)).join(", ");
-        if self.disputed.is_empty() {
-            (!self.diverged.is_empty())
-                .then(|| format!("the data of {} has diverged from the majority's", list(&self.diverged)))
+
+        if !self.disputed.is_empty() {
+            let disputed = list(&self.disputed);
+            Some(format!("{disputed} have different data, and no majority decides"))
+        } else if !self.diverged.is_empty() {
+            let diverged = list(&self.diverged);
+            Some(format!("the data of {diverged} has diverged from the majority's"))
         } else {
-            Some(format!(
-                "{} have different data, and no majority decides",
-                list(&self.disputed)
-            ))
+            None
         }
     }
 }

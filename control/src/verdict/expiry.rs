@@ -76,6 +76,7 @@ impl CertificateInfo {
             |notice: i64, divisor: i64| remaining < notice && (self.is_manual || remaining < self.lifetime() / divisor);
         // A connection keeps its first certificate, so a node does not see whether a client has a renewed one.
         let is_client = self.kind == CertificateKind::Client;
+
         if is_client && self.is_short_lived() {
             ExpiryLevel::Valid
         } else if remaining < 0 {
@@ -105,6 +106,7 @@ impl CertificateInfo {
                 old.is_short_lived() && (now..self.not_after).contains(&old.not_after)
             }
         };
+
         let mut same_use = previous
             .iter()
             .filter(|old| old.kind == self.kind && old.name == self.name);
@@ -128,6 +130,7 @@ impl CertificateInfo {
             CertificateKind::Client => format!("the certificate of client \"{name}\""),
             CertificateKind::Other => "a certificate".to_owned(),
         };
+
         match self.not_after.saturating_sub(now) {
             ..0 => format!("{subject} has expired"),
             0..120 => format!("{subject} expires within 2 minutes"),

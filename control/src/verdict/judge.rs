@@ -29,6 +29,8 @@ pub fn judge(observation: &Observation, cache: &mut ToleranceCache) -> Verdict {
     let cluster = observation.locate_members();
     let judged = logs.map(|log| ObservedLog::new(observation, log, cache).judge(&cluster, cache));
     let (keyspaces, causes): (Vec<KeyspaceVerdict>, Vec<Causes>) = judged.unzip();
+
+    // A keyspace that an administrator has closed is no outage, so it does not affect the cluster's state.
     let is_closed = |keyspace: &KeyspaceVerdict| {
         keyspace.name != DEFAULT_KEYSPACE && keyspace.reason.is_some_and(Reason::is_planned)
     };
@@ -37,13 +39,16 @@ pub fn judge(observation: &Observation, cache: &mut ToleranceCache) -> Verdict {
         .filter(|keyspace| !is_closed(keyspace))
         .map(|keyspace| keyspace.state);
     let state = states.max().unwrap_or(State::Unknown);
-    let (mut count, mut all_causes) = (0, Causes::default());
+
+    let mut count = 0;
+    let mut all_causes = Causes::default();
     for (keyspace, causes) in keyspaces.iter().zip(&causes) {
         if keyspace.state == state {
             count += 1;
             all_causes.add(causes);
         }
     }
+
     let tolerance = Tolerance::least(keyspaces.iter().map(|keyspace| keyspace.tolerance));
     let is_down = |node| !observation.connected.contains(node) || observation.assumed_down.contains(node);
     let down = observation.members.iter().filter(|member| is_down(&member.node));
@@ -94,8 +99,11 @@ impl<'a> ObservedLog<'a> {
         let proposals = log.report.iter().flat_map(|report| &report.configurations);
         let reported: Option<Vec<Configuration>> = proposals.map(|proposal| cache.validate(proposal)).collect();
         let reported = reported.filter(|configurations| !configurations.is_empty());
-        let report = log.report.as_ref().filter(|_| reported.is_some());
-        let configurations = reported.unwrap_or_else(|| log.row.iter().filter_map(|row| row.newest()).collect());
+        let (report, configurations) = match reported {
+            Some(configurations) => (log.report.as_ref(), configurations),
+            None => (None, log.row.iter().filter_map(|row| row.newest()).collect()),
+        };
+
         ObservedLog {
             observation,
             log,
@@ -108,25 +116,33 @@ impl<'a> ObservedLog<'a> {
     fn judge(&self, cluster: &[Member], cache: &mut ToleranceCache) -> (KeyspaceVerdict, Causes) {
         let row = self.log.row.as_ref();
         let voters = self.voters(|node, _| !self.can_use_reserve(node));
-        let reason = self
-            .reason(|node| self.can_use_reserve(node))
-            .or_else(|| self.commits_on_reserve().then_some(Reason::NoSpace))
-            .or_else(|| self.report?.is_sealed.then_some(Reason::Deleting))
-            .or_else(|| self.find_rejection_of_clients());
+        let reason = self.find_reason();
         let causes = reason.map(|reason| self.causes(reason, &voters)).unwrap_or_default();
+
+        // M7: the tolerance is a guarantee, so it counts only voters that both the replica and the observer reach.
         let confirmed = self.confirmed_voters();
-        let tolerances = confirmed.iter().filter(|_| reason.is_none_or(Reason::is_planned));
-        let tolerance = Tolerance::least(tolerances.map(|(known, voting)| cache.tolerance(known, voting, cluster)));
-        let tolerance =
-            tolerance.map(|full| cache.limit_by_links(full, &self.paths, &confirmed, &self.lost(), cluster));
-        let reported = confirmed.iter().filter(|_| self.report.is_some());
-        let voting =
-            reported.flat_map(|(known, voting)| voting.iter().map(|index| known.members()[usize::from(index)].node));
+        let mut tolerance = None;
+        if reason.is_none_or(Reason::is_planned) {
+            let tolerances = confirmed
+                .iter()
+                .map(|(known, voting)| cache.tolerance(known, voting, cluster));
+            tolerance = Tolerance::least(tolerances)
+                .map(|full| cache.limit_by_links(full, &self.paths, &confirmed, &self.lost(), cluster));
+        }
+
+        let mut voting = BTreeSet::new();
+        if self.report.is_some() {
+            for (known, indexes) in confirmed.iter() {
+                voting.extend(indexes.iter().map(|index| known.members()[usize::from(index)].node));
+            }
+        }
+
         let can_elect = voters.has_quorum(Phase::One)
             && !self.is_separated(&voters)
             && voters
                 .iter()
                 .all(|(known, voting)| !voting.is_disjoint(known.leaders()));
+
         let residency = row.and_then(|row| Residency::of(row, cluster, &self.observation.fenced));
         let consistency = self.report.and_then(|report| report.consistency.as_ref());
         let verdict = KeyspaceVerdict {
@@ -140,7 +156,7 @@ impl<'a> ObservedLog<'a> {
             consistency: consistency.cloned(),
             mismatch: consistency.and_then(|consistency| consistency.describe_mismatch(cluster)),
             can_elect: (self.report.is_some() || !can_elect).then_some(can_elect),
-            voting: voting.collect(),
+            voting,
             goal: match self.report.zip(self.configurations.last()) {
                 Some((report, newest)) => report.survive.map(|survive| self.goal(survive, newest, cluster, cache)),
                 None => Some(Compliance::Unknown),
@@ -151,10 +167,24 @@ impl<'a> ObservedLog<'a> {
         (verdict, causes)
     }
 
+    /// Returns why the log is not known to accept writes.
+    fn find_reason(&self) -> Option<Reason> {
+        if let Some(reason) = self.reason(|node| self.can_use_reserve(node)) {
+            Some(reason)
+        } else if self.commits_on_reserve() {
+            Some(Reason::NoSpace)
+        } else if self.report.is_some_and(|report| report.is_sealed) {
+            Some(Reason::Deleting)
+        } else {
+            self.find_rejection_of_clients()
+        }
+    }
+
     fn is_connected(&self, node: NodeId) -> bool {
-        let connected = self
-            .report
-            .map_or(&self.observation.connected, |report| &report.connected);
+        let connected = match self.report {
+            Some(report) => &report.connected,
+            None => &self.observation.connected,
+        };
         connected.contains(&node) && !self.observation.assumed_down.contains(&node)
     }
 
@@ -188,7 +218,10 @@ impl<'a> ObservedLog<'a> {
             Some(report) => report.abstaining.get(&node).copied(),
             None => self.log.unserved.contains(&node).then_some(Abstention::Unserved),
         };
-        reported.or_else(|| self.has_lost_disk(node).then_some(Abstention::Replaced))
+        if reported.is_none() && self.has_lost_disk(node) {
+            return Some(Abstention::Replaced);
+        }
+        reported
     }
 
     fn can_use_reserve(&self, node: NodeId) -> bool {
@@ -201,6 +234,7 @@ impl<'a> ObservedLog<'a> {
         let Some(report) = self.report.filter(|report| !report.usable_reserves.is_empty()) else {
             return false;
         };
+
         let connected = || report.connected.iter().copied().filter(|node| self.is_connected(*node));
         let disks = FullDisks {
             configurations: self.configurations.clone(),
@@ -208,6 +242,7 @@ impl<'a> ObservedLog<'a> {
             voting: connected().filter(|node| self.abstention(*node).is_none()).collect(),
             full: connected().filter(|node| self.can_use_reserve(*node)).collect(),
         };
+
         // Failed links can also leave the leader with only full members.
         disks.commits_on_reserve() || self.reason(|_| false).is_some()
     }
@@ -255,6 +290,7 @@ impl<'a> ObservedLog<'a> {
             let may_work = committers.has_quorum(Phase::Two);
             return Some(if may_work { Reason::NoReport } else { Reason::NoQuorum });
         };
+
         let assumed_down = &self.observation.assumed_down;
         let has_quorums = voters.missing_quorum().is_none() && !self.is_separated(voters);
         let commits = |leader| self.paths.capability_of(leader, &committers, &self.lost()) >= Capability::Commit;
@@ -271,7 +307,11 @@ impl<'a> ObservedLog<'a> {
 
     /// Returns the phrase for a stopped log. The phrases are values in JSON, so they must not change.
     fn write_blocker(&self, reason: Reason) -> Option<String> {
-        let report = self.report.filter(|_| reason.state() == State::Stopped)?;
+        let report = self.report?;
+        if reason.state() != State::Stopped {
+            return None;
+        }
+
         let phrase = match reason {
             Reason::NoQuorum | Reason::NoLeader => self.describe_missing_votes(report.leader_fault),
             Reason::NoSpace if report.rejects.is_none() => DISKS_FULL,
@@ -283,6 +323,7 @@ impl<'a> ObservedLog<'a> {
             Reason::RolledBack => "its clients are sent back to etcd",
             _ => return Some(reason.to_string()),
         };
+
         Some(phrase.to_owned())
     }
 
@@ -292,11 +333,13 @@ impl<'a> ObservedLog<'a> {
         let lasts =
             |reason: Abstention| reason.blocks_commits() && (fault.is_some() || reason != Abstention::Untrusted);
         let needs = |excludes: &dyn Fn(Abstention) -> bool| {
-            let (connected, voting) = (self.voters(|_, _| false), self.voters(|_, reason| excludes(reason)));
+            let connected = self.voters(|_, _| false);
+            let voting = self.voters(|_, reason| excludes(reason));
             phases
                 .iter()
                 .any(|phase| connected.has_quorum(*phase) && !voting.has_quorum(*phase))
         };
+
         match fault {
             _ if needs(&|reason| reason == Abstention::DiskFull) => DISKS_FULL,
             Some(LeaderFault::Isolated) if !needs(&|reason| lasts(reason) && reason != Abstention::Silent) => {
@@ -316,7 +359,9 @@ impl<'a> ObservedLog<'a> {
         if serving.is_empty() {
             return Some(Reason::Drained);
         }
-        let (id, reports) = (self.log.row.as_ref()?.id, &self.observation.tls.reports);
+
+        let id = self.log.row.as_ref()?.id;
+        let reports = &self.observation.tls.reports;
         let lacks_ca = |node| reports.get(node).is_some_and(|report| report.closed_logs.contains(&id));
         serving.iter().all(lacks_ca).then_some(Reason::ClientCaMissing)
     }
@@ -332,23 +377,23 @@ impl<'a> ObservedLog<'a> {
             });
             return causes;
         }
+
         if self.is_separated(voters) {
             causes
                 .others
                 .insert("links between the remaining nodes are down".to_owned());
         }
+
         for member in voters.unavailable() {
             let name = &self.current(member.node).unwrap_or(member).name;
             if !self.is_connected(member.node) {
                 causes.down.insert(member.node, name.clone());
                 continue;
             }
-            let abstention = self
-                .abstention(member.node)
-                .filter(|_| !self.has_lost_disk(member.node));
-            causes.others.insert(match abstention {
-                Some(abstention) => format!("{name} does not vote ({abstention})"),
-                None => format!("the disk of {name} was replaced"),
+
+            causes.others.insert(match self.abstention(member.node) {
+                Some(abstention) if !self.has_lost_disk(member.node) => format!("{name} does not vote ({abstention})"),
+                _ => format!("the disk of {name} was replaced"),
             });
         }
         causes
@@ -368,10 +413,13 @@ impl<'a> ObservedLog<'a> {
             self.current(node).is_some() && !self.has_lost_disk(node)
         };
         let holders: NodeSet = newest.universe().iter().filter(has_disk).collect();
+
+        // G1: a zone or region that holds a quorum of phase 2 can commit alone, so its loss can lose writes.
         let mut units = units(newest, domain, cluster).into_iter();
         if units.any(|unit| newest.is_quorum(Phase::Two, unit)) {
             return Compliance::Unmet;
         }
+
         let tolerance = cache.tolerance(newest, holders, cluster);
         tolerance.map_or(Compliance::Unknown, |tolerance| (tolerance.of(domain) > 0).into())
     }

@@ -185,9 +185,11 @@ impl Verdict {
         for keyspace in &mut self.keyspaces {
             let mut down = keyspace.absent.iter().flatten().filter(|it| it.abstention.is_none());
             if keyspace.reason == Some(Reason::NoQuorum) && down.any(|member| running.contains(&member.node)) {
-                (keyspace.cause, is_corrected) = (Some(CUT_OFF.to_owned()), true);
+                keyspace.cause = Some(CUT_OFF.to_owned());
+                is_corrected = true;
             }
         }
+
         if is_corrected {
             let count = self.keyspaces.iter().filter(|it| it.state == self.state).count();
             self.summary = cause::summary(self.state, count, self.keyspaces.len(), CUT_OFF);

@@ -132,7 +132,8 @@ pub enum LeaderFault {
 
 /// M7: returns the entry with the member's current labels. A node that has left the cluster keeps its last ones.
 pub(super) fn relabeled<'a>(member: &'a Member, cluster: &'a [Member]) -> &'a Member {
-    let current = cluster.iter().find(|current| current.node == member.node);
-    let current = current.filter(|_| !mutated(ControlMutant::VerdictOldLabels));
-    current.unwrap_or(member)
+    match cluster.iter().find(|current| current.node == member.node) {
+        Some(current) if !mutated(ControlMutant::VerdictOldLabels) => current,
+        _ => member,
+    }
 }

@@ -25,9 +25,11 @@ impl Residency {
     pub fn of(row: &Keyspace, cluster: &[Member], reports: &FencedReports) -> Option<Residency> {
         let placement = row.placement.as_deref()?;
         let newest = row.newest()?;
+
         let is_inside = |member: &Member| row.allows(&relabeled(member, cluster).region);
         let current = |node: NodeId| cluster.iter().find(|member| member.node == node);
         let is_outside = |node: &NodeId| current(*node).is_some_and(|member| !is_inside(member));
+
         let outside: Vec<NodeId> = row.copies().filter(is_outside).collect();
         let mut unerased = row.unerased();
         unerased.retain(|node| current(*node).is_some());
@@ -35,7 +37,9 @@ impl Residency {
         if placement.met {
             unerased.extend(&outside);
         }
-        let (mut fenced, mut is_uncertain) = (Vec::new(), false);
+
+        let mut fenced = Vec::new();
+        let mut is_uncertain = false;
         for (node, report) in reports
             .iter()
             .filter(|(node, _)| current(**node).is_none() || is_outside(node))
@@ -53,9 +57,11 @@ impl Residency {
                 }
             }
         }
+
         unerased.extend(&fenced);
         unerased.sort_unstable();
         unerased.dedup();
+
         let erased = if !unerased.is_empty() || !outside.is_empty() {
             Compliance::Unmet
         } else if is_uncertain || row.copies().any(|node| current(node).is_none()) {
@@ -63,6 +69,7 @@ impl Residency {
         } else {
             Compliance::Met
         };
+
         Some(Residency {
             is_met: placement.met && newest.members().iter().all(is_inside),
             unerased,

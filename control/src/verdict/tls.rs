@@ -32,6 +32,7 @@ impl TlsReport {
         // Clients must not displace the node's own certificates.
         expiring.sort_by_key(|certificate| (certificate.kind, certificate.not_after));
         expiring.truncate(MAX_REPORTED_CERTIFICATES);
+
         let has_tls = certificates.iter().any(|one| one.kind == CertificateKind::ClientTls);
         TlsReport {
             expiring,
@@ -83,12 +84,10 @@ impl TlsObservation {
     pub(super) fn find_expiring(&self, members: &[Member]) -> Vec<ExpiringCertificate> {
         let mut groups = BTreeMap::new();
         for member in members {
-            for certificate in self
-                .reports
-                .get(&member.node)
-                .into_iter()
-                .flat_map(|report| &report.expiring)
-            {
+            let Some(report) = self.reports.get(&member.node) else {
+                continue;
+            };
+            for certificate in &report.expiring {
                 // The member's clock may be ahead, and decides when it closes connections.
                 let level = certificate.level(self.now).max(ExpiryLevel::Warning);
                 let key = (Reverse(level), certificate.kind, &certificate.name);
@@ -100,6 +99,7 @@ impl TlsObservation {
                 nodes.dedup();
             }
         }
+
         groups
             .into_iter()
             .map(|((Reverse(level), kind, name), (first, nodes))| ExpiringCertificate {
@@ -116,7 +116,10 @@ impl TlsObservation {
     pub(super) fn find_url_mismatches(&self, members: &[Member]) -> Vec<UrlMismatch> {
         let mismatch = |member: &Member| {
             let url = self.reports.get(&member.node)?.plaintext_url.as_ref()?;
-            (*url == member.client_url).then(|| UrlMismatch {
+            if *url != member.client_url {
+                return None;
+            }
+            Some(UrlMismatch {
                 name: member.name.clone(),
                 advertised: url.clone(),
                 expected: url.replacen("http", "https", 1),

@@ -65,6 +65,7 @@ impl ToleranceCache {
         if let Some(known) = self.configurations.iter().find(is_equal) {
             return Some(known.clone());
         }
+
         if self.configurations.len() >= MAX_ENTRIES {
             self.configurations.clear();
         }
@@ -80,17 +81,20 @@ impl ToleranceCache {
         voting: NodeSet,
         cluster: &[Member],
     ) -> Option<Tolerance> {
+        // Quorums of both phases are not enough: a log also needs a member that may lead.
         let leader = Rule::any(configuration.leaders().iter().map(Rule::Node)).restricted(voting);
         let [one, two] = Phase::BOTH.map(|phase| configuration.rule(phase).restricted(voting));
         let (Some(leader), Some(one), Some(two)) = (leader, one, two) else {
             return Some(Tolerance::default());
         };
+
         let [nodes, zones, regions] = FailureDomain::ALL.map(|domain| {
             let units = units(configuration, domain, cluster);
             let counts = [&leader, &one, &two].map(|rule| self.count(rule, &units));
             // `None` is the least value.
             counts.into_iter().min().flatten()
         });
+
         Some(Tolerance {
             nodes: nodes?,
             zones: zones?,
@@ -111,16 +115,25 @@ impl ToleranceCache {
         if paths.is_complete() {
             return full;
         }
+
         let search = (paths.clone(), lost.clone(), voters.clone(), cluster.to_vec());
         if let Some((_, tolerance)) = self.limited.iter().find(|(known, _)| *known == search) {
             return *tolerance;
         }
+
         if self.limited.len() >= MAX_ENTRIES {
             self.limited.clear();
         }
         let [nodes, zones, regions] =
             FailureDomain::ALL.map(|domain| paths.tolerance(voters, lost, cluster, domain, full.of(domain)));
         let tolerance = Tolerance { nodes, zones, regions };
+        assert!(
+            FailureDomain::ALL
+                .into_iter()
+                .all(|domain| tolerance.of(domain) <= full.of(domain)),
+            "M7: failed links raise the tolerance from {full:?} to {tolerance:?}"
+        );
+
         self.limited.push((search, tolerance));
         tolerance
     }
@@ -129,6 +142,7 @@ impl ToleranceCache {
         if self.counts.len() >= MAX_ENTRIES {
             self.counts.clear();
         }
+
         let key = (rule.clone(), units.iter().map(|unit| unit.bits()).collect());
         let compute = || tolerance(rule, units).ok().map(|tolerance| tolerance.survives);
         *self.counts.entry(key).or_insert_with(compute)

@@ -30,7 +30,10 @@ pub struct ZoneMismatch {
 impl ZoneMismatch {
     /// Returns `None` if the zone has been recorded since the report.
     pub(super) fn of(member: &Member, report: &ZoneReport) -> Option<ZoneMismatch> {
-        (member.zone != report.zone).then(|| ZoneMismatch {
+        if member.zone == report.zone {
+            return None;
+        }
+        Some(ZoneMismatch {
             name: member.name.clone(),
             recorded: member.zone.clone(),
             advertised: report.zone.clone(),
