@@ -51,17 +51,16 @@ impl Journal {
     /// # Errors
     /// Returns an [`OpenError`] if the journal cannot be read.
     pub fn restore_applied_mark(&self, recovered: &mut RecoveredState) -> Result<(), OpenError> {
-        let last = self
-            .engine
-            .metadata()
-            .map_err(|error| self.engine_error(&error))?
-            .process;
+        let metadata = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
         let mark = optional(fs::read(self.dir.join(FILE_NAME))).map_err(|error| OpenError::Engine {
             dir: self.dir.clone(),
             reason: format!("{FILE_NAME}: {error}"),
         })?;
+
+        // The mark is never synced, so after a power failure it may be that of an earlier process. It counts only if
+        // the journal has every entry up to it, because those slots are applied again from the journal.
         if let Some((process, slot)) = mark.as_deref().and_then(decode)
-            && process == last
+            && process == metadata.process
             && slot <= last_without_gap(recovered)
         {
             recovered.chosen = recovered.chosen.max(slot);
@@ -78,6 +77,7 @@ impl Journal {
         let mut options = File::options();
         let file = options.write(true).create(true).truncate(false);
         let file = file.open(self.dir.join(FILE_NAME))?;
+
         let slot = Slot::ZERO;
         let mut mark = AppliedMark { file, process, slot };
         mark.raise(chosen)?;
@@ -100,6 +100,7 @@ fn encode(process: u64, slot: Slot) -> [u8; 20] {
     let mut mark = [0; 20];
     mark[..8].copy_from_slice(&process.to_le_bytes());
     mark[8..16].copy_from_slice(&slot.0.to_le_bytes());
+
     let checksum = crc32c::crc32c(&mark[..16]);
     mark[16..].copy_from_slice(&checksum.to_le_bytes());
     mark
@@ -107,6 +108,9 @@ fn encode(process: u64, slot: Slot) -> [u8; 20] {
 
 fn decode(mark: &[u8]) -> Option<(u64, Slot)> {
     let (process, rest) = mark.split_first_chunk()?;
-    let (process, slot) = (u64::from_le_bytes(*process), u64::from_le_bytes(*rest.first_chunk()?));
-    (mark == encode(process, Slot(slot))).then_some((process, Slot(slot)))
+    let process = u64::from_le_bytes(*process);
+    let slot = Slot(u64::from_le_bytes(*rest.first_chunk()?));
+
+    // Encoding the values again verifies both the checksum and the length.
+    (mark == encode(process, slot)).then_some((process, slot))
 }

@@ -30,6 +30,7 @@ pub(super) fn encode(slot: Slot, logged: &JournalEntry, bytes: &mut BytesMut) {
     bytes.clear();
     bytes.extend_from_slice(&[0; CHECKSUM_LEN]);
     logged.encode_into(bytes);
+
     let (head, content) = bytes.split_at_mut(CHECKSUM_LEN);
     head.copy_from_slice(&checksum(slot, content).to_le_bytes());
 }
@@ -37,7 +38,10 @@ pub(super) fn encode(slot: Slot, logged: &JournalEntry, bytes: &mut BytesMut) {
 /// Encodes a slot's entry without copying a large batch. Returns the checksum and the remaining bytes in chunks.
 pub(super) fn encode_vectored(slot: Slot, logged: &JournalEntry) -> ([u8; CHECKSUM_LEN], Vec<Bytes>) {
     let EncodedChunks { mut before, last } = logged.pieces();
-    before.extend(Some(last).filter(|last| !last.is_empty()));
+    if !last.is_empty() {
+        before.push(last);
+    }
+
     let sum = before
         .iter()
         .fold(checksum(slot, &[]), |sum, chunk| crc32c::crc32c_append(sum, chunk));
@@ -55,6 +59,7 @@ pub(super) fn verify(slot: Slot, bytes: &[u8]) -> Result<&[u8], EntryError> {
     let Some((stored, content)) = bytes.split_first_chunk::<CHECKSUM_LEN>() else {
         return Err(EntryError::TooShort { length: bytes.len() });
     };
+
     let stored = u32::from_le_bytes(*stored);
     let computed = checksum(slot, content);
     if stored != computed {
@@ -64,16 +69,17 @@ pub(super) fn verify(slot: Slot, bytes: &[u8]) -> Result<&[u8], EntryError> {
 }
 
 /// Encodes the row for an entry that is stored in the value log.
-pub(super) fn encode_pointer(slot: Slot, place: ValueLocation) -> Vec<u8> {
+pub(super) fn encode_pointer(slot: Slot, location: ValueLocation) -> Vec<u8> {
     let mut content = vec![POINTER_TAG];
-    place.encode(&mut content);
+    location.encode(&mut content);
     [&checksum(slot, &content).to_le_bytes()[..], &content].concat()
 }
 
 /// Returns the value log location in a row, or `None` if the row is not a valid pointer.
 pub(super) fn decode_pointer(slot: Slot, row: &[u8]) -> Option<ValueLocation> {
-    let (place, _) = ValueLocation::decode(row.get(CHECKSUM_LEN..)?.strip_prefix(&[POINTER_TAG])?)?;
-    verify(slot, row).is_ok().then_some(place)
+    let (location, _) = ValueLocation::decode(row.get(CHECKSUM_LEN..)?.strip_prefix(&[POINTER_TAG])?)?;
+    verify(slot, row).ok()?;
+    Some(location)
 }
 
 fn checksum(slot: Slot, content: &[u8]) -> u32 {

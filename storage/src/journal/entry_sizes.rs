@@ -20,7 +20,9 @@ pub(super) struct EntrySizes {
 impl EntrySizes {
     /// Assumes that `bytes` are spread evenly over the slots after `trimmed` and up to `last`.
     pub(super) fn spread(trimmed: Slot, last: Slot, bytes: u64) -> EntrySizes {
-        let (slots, samples) = (last.0.saturating_sub(trimmed.0), bytes / SAMPLE_BYTES);
+        let slots = last.0.saturating_sub(trimmed.0);
+        let samples = bytes / SAMPLE_BYTES;
+
         let mut sizes = EntrySizes::default();
         for sample in 1..=samples {
             let offset = slots.saturating_mul(sample).div_ceil(samples);

@@ -30,6 +30,7 @@ impl FailureReporter {
     pub(super) fn report(&self, error: JournalError) {
         let mut failed = self.lock();
         if let Some(failed) = failed.take() {
+            // A5: the queue is closed first, so that no write is accepted once the failure is known.
             self.queue.poison(error.clone());
             failed(error);
         }
@@ -39,11 +40,11 @@ impl FailureReporter {
     /// was called.
     pub(super) fn unless_failed(&self, then: impl FnOnce()) -> bool {
         let failed = self.lock();
-        let well = failed.is_some();
-        if well {
+        let is_healthy = failed.is_some();
+        if is_healthy {
             then();
         }
-        well
+        is_healthy
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<FailureCallback>> {
@@ -68,9 +69,11 @@ impl JournalHealthCheck {
     /// Returns whether the journal is healthy. If it is not, reports its failure first. May block if the disk hangs.
     #[must_use]
     pub fn run(&self) -> bool {
-        let health = self.engine.check_health();
-        let health = health.map_err(|error| self.reporter.report(JournalError::Write(error.to_string())));
-        health.is_ok()
+        if let Err(error) = self.engine.check_health() {
+            self.reporter.report(JournalError::Write(error.to_string()));
+            return false;
+        }
+        true
     }
 }
 
@@ -90,6 +93,7 @@ impl Watchdog {
                 }
             }
         };
+
         let thread = std::thread::Builder::new()
             .name("journal-watch".to_owned())
             .spawn(work)?;

@@ -72,6 +72,7 @@ impl Identity {
         let Some((format, rest)) = bytes.split_first_chunk() else {
             return DecodedIdentity::Invalid;
         };
+
         match u32::from_le_bytes(*format) {
             0 => DecodedIdentity::Invalid,
             format @ 1..=FORMAT => match postcard::from_bytes::<StoredIdentity>(rest) {
@@ -117,6 +118,7 @@ impl Identity {
                 expected.incarnation.to_string(),
             ),
         ];
+
         let differences: Vec<String> = fields
             .into_iter()
             .filter(|(_, found, expected)| found != expected)

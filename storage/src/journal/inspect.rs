@@ -132,6 +132,7 @@ impl JournalReport {
                 error => error.to_string(),
             });
         }
+
         findings
     }
 
@@ -157,35 +158,41 @@ impl JournalReport {
         check_exists(dir)?;
         let tail = tail::check(dir)?;
         read(tail.bytes);
-        (self.log_files, self.log_bytes, self.torn_bytes) = (tail.files, tail.bytes, tail.torn);
+        self.log_files = tail.files;
+        self.log_bytes = tail.bytes;
+        self.torn_bytes = tail.torn;
+
         let engine = |reason: String| OpenError::Engine {
             dir: dir.to_owned(),
             reason,
         };
         let mark = synced::read(&dir.join(synced::FILE)).map_err(|error| engine(error.to_string()))?;
         if let synced::SyncedMarkFile::Mark {
-            number,
-            single_cell: alone,
-            ..
+            number, single_cell, ..
         } = mark
         {
             self.synced = Some(number);
-            if alone {
+            if single_cell {
                 self.notes.push(format!(
                     "one of the two cells of {} cannot be read; the next write repairs it",
                     synced::FILE
                 ));
             }
         }
+
         let db = open_read_only(dir)?;
         self.last_change = db.latest_sequence_number();
         let (identity, format) = read_identity(&db, dir)?;
         let owner = synced::owner(&identity);
         let unindexed = unindexed(&db, dir, &identity);
-        (self.identity, self.format) = (Some(identity), Some(format.0));
+        self.identity = Some(identity);
+        self.format = Some(format.0);
+
+        // Unlike a start, an inspection continues after damage, so that the report lists all of it.
         if let Err(OpenError::Damaged { what, .. }) = check_synced_mark(dir, format, &mark, owner, self.last_change) {
             self.faults.push(what);
         }
+
         let unindexed = match unindexed {
             Err(OpenError::Damaged { what, .. }) => {
                 self.faults.push(what);
@@ -193,15 +200,19 @@ impl JournalReport {
             }
             found => found?,
         };
-        let marks = read_metadata(&db, unindexed.chosen).map_err(|error| engine(error.to_string()))?;
-        (self.promised, self.chosen, self.trimmed) = (marks.promised, marks.chosen, marks.trimmed);
-        self.heard = marks.peer_watermarks;
+
+        let metadata = read_metadata(&db, unindexed.chosen).map_err(|error| engine(error.to_string()))?;
+        self.promised = metadata.promised;
+        self.chosen = metadata.chosen;
+        self.trimmed = metadata.trimmed;
+        self.heard = metadata.peer_watermarks;
+
         self.read_entries((&db, dir, &unindexed), read);
         Ok(())
     }
 
     fn read_entries(&mut self, entries: (&DB, &Path, &UnindexedCommits), read: &mut dyn FnMut(u64)) {
-        let mut bad = 0;
+        let mut damaged = 0;
         let scanned = scan_entries(entries, self.trimmed.next(), Slot(u64::MAX), &mut |slot, bytes| {
             read(bytes.len() as u64);
             self.last = slot;
@@ -211,23 +222,26 @@ impl JournalReport {
                     self.bytes += bytes.len() as u64;
                 }
                 Err(reason) => {
-                    bad += 1;
-                    if bad <= MAX_LISTED_ERRORS {
+                    damaged += 1;
+                    if damaged <= MAX_LISTED_ERRORS {
                         self.faults.push(format!("slot {slot} cannot be read: {reason}"));
                     }
                 }
             }
+
             self.add_slot(slot);
             ControlFlow::Continue(())
         });
-        if bad > MAX_LISTED_ERRORS {
+
+        if damaged > MAX_LISTED_ERRORS {
             self.faults
-                .push(format!("{} more slots cannot be read", bad - MAX_LISTED_ERRORS));
+                .push(format!("{} more slots cannot be read", damaged - MAX_LISTED_ERRORS));
         }
+
         if let Err(reason) = scanned {
-            let behind = self.last.max(self.trimmed);
+            let last_read = self.last.max(self.trimmed);
             self.faults
-                .push(format!("the entries after slot {behind} cannot be read: {reason}"));
+                .push(format!("the entries after slot {last_read} cannot be read: {reason}"));
         }
     }
 }

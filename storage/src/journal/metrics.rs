@@ -62,6 +62,7 @@ impl JournalMetrics {
             registry.register(Box::new(gauge.clone()))?;
             Ok(gauge)
         };
+
         // The fastest disks need some 20 microseconds; after three seconds a disk counts as failed.
         let mut seconds = vec![0.000_02, 0.000_05];
         seconds.extend(exponential_buckets(0.000_1, 2.0, 16)?);

@@ -207,17 +207,23 @@ impl Journal {
             dir: dir.to_owned(),
             reason: error.to_string(),
         })?;
+
         let engine = RocksEngine::open(dir, expected, settings, budget)?;
-        let (files, memory) = (engine.files(), engine.memory());
+        let files = engine.files();
+        let memory = engine.memory();
         let engine: Arc<dyn StorageEngine> = Arc::new(engine);
+
         let queue = Arc::new(WriteQueue::new(settings.max_queued_writes, settings.max_queued_bytes));
         let writer_queue = Arc::clone(&queue);
+        // An idle journal thread would keep its memtable, however short of memory the node is.
         memory.on_over_limit(move |_| writer_queue.request_maintenance());
-        let marks = engine.metadata().map_err(|error| OpenError::Engine {
+
+        let metadata = engine.metadata().map_err(|error| OpenError::Engine {
             dir: dir.to_owned(),
             reason: error.to_string(),
         })?;
-        let no_thread = |error: std::io::Error| OpenError::Engine {
+
+        let spawn_error = |error: std::io::Error| OpenError::Engine {
             dir: dir.to_owned(),
             reason: error.to_string(),
         };
@@ -225,17 +231,19 @@ impl Journal {
         let (writer, reporter) = writer::spawn(
             Arc::clone(&engine),
             Arc::clone(&queue),
-            marks,
+            metadata,
             settings.sync_delay,
             hooks,
             metrics,
         )
-        .map_err(no_thread)?;
+        .map_err(spawn_error)?;
+
         let health_check = JournalHealthCheck {
             engine: Arc::clone(&engine),
             reporter,
         };
-        let watchdog = Box::new(Watchdog::start(health_check.clone()).map_err(no_thread)?);
+        let watchdog = Box::new(Watchdog::start(health_check.clone()).map_err(spawn_error)?);
+
         Ok(Journal {
             dir: dir.to_owned(),
             incarnation: expected.incarnation,
@@ -311,25 +319,31 @@ impl Journal {
             installed <= applied,
             "C3: a state that was installed at slot {installed} has applied only up to slot {applied}"
         );
-        let marks = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
-        let trimmed = marks.trimmed.max(installed);
-        let chosen = marks.chosen.max(applied);
+
+        let metadata = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
+        let trimmed = metadata.trimmed.max(installed);
+        // The journal records the chosen prefix only with a later write, so the state may be ahead of it. An applied
+        // slot is chosen (C2).
+        let chosen = metadata.chosen.max(applied);
+
         let (log, sizes) = self.scan_log(trimmed, applied, chosen)?;
         let log_bytes = sizes.total();
         *self.recovered_sizes() = sizes;
-        if trimmed > marks.trimmed {
+
+        if trimmed > metadata.trimmed {
             self.queue.trim_immediately(trimmed);
         }
+
         Ok(RecoveredState {
-            promised: marks.promised,
+            promised: metadata.promised,
             chosen,
-            recorded: marks.chosen,
+            recorded: metadata.chosen,
             applied,
             trimmed,
             log_bytes,
             log,
-            configurations: marks.configurations,
-            heard: marks.peer_watermarks,
+            configurations: metadata.configurations,
+            heard: metadata.peer_watermarks,
         })
     }
 
@@ -355,12 +369,15 @@ impl Journal {
         let mut log = Vec::new();
         let mut sizes = EntrySizes::default();
         let mut fault = None;
+
         self.engine
             .scan(next, Slot(u64::MAX), &mut |slot, bytes| {
+                // A gap above the chosen prefix is normal, because votes arrive in any order.
                 if slot != next && next <= chosen {
                     return ControlFlow::Break(());
                 }
                 next = slot.next();
+
                 if slot <= applied {
                     sizes.add(slot, bytes.len() as u64);
                 } else {
@@ -375,15 +392,19 @@ impl Journal {
                 ControlFlow::Continue(())
             })
             .map_err(|error| self.engine_error(&error))?;
+
         if let Some(fault) = fault {
             return Err(self.damaged(fault));
         }
+
+        // A6: the entries of these slots were durable (C2), so a gap means that the disk has lost some.
         if next <= chosen {
             return Err(self.damaged(format!(
                 "slot {next} is missing, although every slot from {} to {chosen} was recorded as chosen or applied",
                 trimmed.next()
             )));
         }
+
         Ok((log, sizes))
     }
 
@@ -393,8 +414,9 @@ impl Journal {
     /// # Errors
     /// Returns an [`OpenError`] if the journal cannot be read or written.
     pub fn begin_process(&self, least: u64) -> Result<u64, OpenError> {
-        let marks = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
-        let process = least.max(marks.process + 1);
+        let metadata = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
+        let process = least.max(metadata.process + 1);
+
         let changes = WriteSet {
             process: Some(process),
             ..WriteSet::default()
@@ -407,10 +429,10 @@ impl Journal {
 
     /// X4: returns this incarnation's next process number, which is above `last` and all numbers in this journal.
     pub(crate) fn next_process_number(&self, last: u64, unix_micros: u64) -> Result<u64, OpenError> {
-        let marks = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
+        let metadata = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
         Ok(paxos::next_process_number(
             self.incarnation,
-            last.max(marks.process),
+            last.max(metadata.process),
             unix_micros,
         ))
     }
@@ -420,8 +442,8 @@ impl Journal {
     /// # Errors
     /// Returns an [`OpenError`] if the journal cannot be read.
     pub fn trimmed(&self) -> Result<Slot, OpenError> {
-        let marks = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
-        Ok(marks.trimmed)
+        let metadata = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
+        Ok(metadata.trimmed)
     }
 
     /// Returns the configurations in the journal, or `None` if the first configuration was never changed.
@@ -429,8 +451,8 @@ impl Journal {
     /// # Errors
     /// Returns [`OpenError::Engine`] if the journal cannot be read.
     pub fn configurations(&self) -> Result<Option<Configurations>, OpenError> {
-        let marks = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
-        Ok(marks.configurations)
+        let metadata = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
+        Ok(metadata.configurations)
     }
 
     /// Queues writes, which must be numbered in the order in which they are submitted. Never blocks on the disk.
@@ -483,13 +505,15 @@ impl Journal {
         let mut values = Vec::new();
         let mut bytes = 0;
         let mut next = from;
-        let mut ended = Ok(());
+        let mut result = Ok(());
+
         self.engine
             .scan(from, to, &mut |slot, encoded| {
                 if slot != next {
-                    ended = Err(LoadError::Missing { slot: next });
+                    result = Err(LoadError::Missing { slot: next });
                     return ControlFlow::Break(());
                 }
+
                 match entry::decode(slot, encoded) {
                     Ok(JournalEntry::Voted(_, value) | JournalEntry::Learned(value)) => {
                         bytes += value.size();
@@ -499,13 +523,14 @@ impl Journal {
                         values.push(value);
                     }
                     Err(error) => {
-                        ended = Err(LoadError::Damaged {
+                        result = Err(LoadError::Damaged {
                             slot,
                             reason: error.to_string(),
                         });
                         return ControlFlow::Break(());
                     }
                 }
+
                 next = slot.next();
                 ControlFlow::Continue(())
             })
@@ -513,7 +538,9 @@ impl Journal {
                 reason if error.is_corruption() => LoadError::Damaged { slot: next, reason },
                 reason => LoadError::Engine(reason),
             })?;
-        ended?;
+        result?;
+
+        // The scan was not stopped by the size limit, so the journal ends before `to`.
         if bytes <= max_bytes && next <= to {
             return Err(LoadError::Missing { slot: next });
         }
@@ -539,6 +566,7 @@ impl Drop for Journal {
     fn drop(&mut self) {
         self.queue.close();
         let Some(writer) = self.writer.take() else { return };
+
         let mut failed_since = None;
         while !writer.is_finished() {
             if self.queue.failed() && failed_since.get_or_insert_with(Instant::now).elapsed() > SHUTDOWN_TIMEOUT {
@@ -547,6 +575,7 @@ impl Drop for Journal {
             }
             std::thread::sleep(Duration::from_millis(1));
         }
+
         // A panic of the thread was reported as a failure already.
         let _ = writer.join();
     }

@@ -47,13 +47,14 @@ impl Deref for ReadOnlyDb {
 
 /// Opens a journal read-only, ignoring the incomplete tails of its files.
 pub(super) fn open_read_only(dir: &Path) -> Result<ReadOnlyDb, OpenError> {
-    let place = ShadowDirectory::new(dir).map_err(|fault| manifest_error(dir, fault))?;
+    let shadow = ShadowDirectory::new(dir).map_err(|fault| manifest_error(dir, fault))?;
     let mut options = options(JournalSettings::default(), None);
     // Point-in-time recovery stops at the first unreadable record. That is safe here, because the earlier checks have
     // shown that no valid record follows it.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
-    let db = DB::open_for_read_only(&options, place.path(), false).map_err(|error| open_error(dir, &error))?;
-    Ok(ReadOnlyDb { db, _dir: place })
+
+    let db = DB::open_for_read_only(&options, shadow.path(), false).map_err(|error| open_error(dir, &error))?;
+    Ok(ReadOnlyDb { db, _dir: shadow })
 }
 
 /// Reads the owner and the format of the journal.
@@ -63,6 +64,7 @@ pub(super) fn read_identity(db: &DB, dir: &Path) -> Result<(Identity, JournalFor
     let Some(identity) = identity else {
         return Err(OpenError::Unfinished { dir });
     };
+
     match Identity::decode(&identity) {
         DecodedIdentity::Identity(found, format) => Ok((found, format)),
         DecodedIdentity::Newer(found) => Err(OpenError::Newer {
@@ -86,6 +88,7 @@ pub(super) fn check_exists(dir: &Path) -> Result<(), OpenError> {
     if dir.join("CURRENT").try_exists().map_err(unreadable)? {
         return Ok(());
     }
+
     // A non-empty directory without `CURRENT` is a journal that has lost that file.
     let files = crate::files::optional(fs::read_dir(dir)).map_err(unreadable)?;
     let empty = files.is_none_or(|mut files| files.next().is_none());
@@ -101,6 +104,7 @@ pub(super) fn check_exists(dir: &Path) -> Result<(), OpenError> {
 
 /// Checks that the journal belongs to `expected` and has a known format. Returns the format.
 pub(super) fn check_identity(db: &DB, dir: &Path, expected: &Identity) -> Result<JournalFormat, OpenError> {
+    // A8: with another disk's journal, a node would vote without the promises that it has made.
     let (found, format) = read_identity(db, dir)?;
     match found.differences(expected) {
         Some(differences) => Err(OpenError::Foreign {
@@ -123,6 +127,7 @@ pub(super) fn check_synced_mark(
     if format < JournalFormat::SYNCED {
         return Ok(());
     }
+
     let what = match mark.validate(owner, synced::FILE) {
         Ok((number, _)) if number <= last => return Ok(()),
         Ok((number, _)) => format!(
@@ -132,6 +137,7 @@ pub(super) fn check_synced_mark(
         ),
         Err(what) => what,
     };
+
     Err(OpenError::Damaged {
         dir: dir.to_owned(),
         what,
@@ -159,9 +165,11 @@ pub(super) fn open_error(dir: &Path, error: &rocksdb::Error) -> OpenError {
 /// Returns the id of the process that holds a lock on this file, if the system reports it.
 pub(crate) fn lock_holder(file: &Path) -> Option<u32> {
     let file = fs::metadata(file).ok()?;
-    let (major, minor) = (rustix::fs::major(file.dev()), rustix::fs::minor(file.dev()));
+    let major = rustix::fs::major(file.dev());
+    let minor = rustix::fs::minor(file.dev());
     // Inode numbers are unique only within a file system.
     let name = format!("{major:02x}:{minor:02x}:{}", file.ino());
+
     let locks = fs::read_to_string("/proc/locks").ok()?;
     locks.lines().find_map(|line| {
         let mut fields = line.split_whitespace();

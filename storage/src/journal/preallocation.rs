@@ -56,8 +56,11 @@ impl PreallocatedSpace {
     pub(super) fn record_commit(&mut self, bytes: usize) -> Option<&'static [u8]> {
         self.commits += 1;
         self.left = self.left.saturating_sub(bytes);
-        let zeros = (self.commits > COMMITS_WITHOUT_ALLOCATION && self.left < 2 * bytes && bytes <= MAX_COMMIT_BYTES)
-            .then(|| (bytes * COMMITS_PER_ALLOCATION).clamp(MIN_ALLOCATION_BYTES, MAX_ALLOCATION_BYTES))?;
+        if self.commits <= COMMITS_WITHOUT_ALLOCATION || self.left >= 2 * bytes || bytes > MAX_COMMIT_BYTES {
+            return None;
+        }
+
+        let zeros = (bytes * COMMITS_PER_ALLOCATION).clamp(MIN_ALLOCATION_BYTES, MAX_ALLOCATION_BYTES);
         self.left += zeros;
         Some(&ZEROS[..zeros])
     }
@@ -92,8 +95,11 @@ impl WalPreallocator {
             // full disk fails the next write.
             let _ = reserve(&self.dir);
         }
-        let zeros = self.zeros.record_commit(records::length(bytes));
-        zeros.map_or(Ok(()), |zeros| extend(&self.dir, zeros))
+
+        match self.zeros.record_commit(records::length(bytes)) {
+            Some(zeros) => extend(&self.dir, zeros),
+            None => Ok(()),
+        }
     }
 }
 
@@ -106,6 +112,7 @@ fn extend(dir: &Path, zeros: &[u8]) -> io::Result<()> {
 fn reserve(dir: &Path) -> io::Result<()> {
     /// The unit of `st_blocks`.
     const BLOCK_BYTES: u64 = 512;
+
     let file = open_newest(dir)?;
     let found = file.metadata()?;
     if found.blocks() * BLOCK_BYTES < found.len() + RESERVATION_INTERVAL_BYTES as u64 {

@@ -72,6 +72,8 @@ impl WriteQueue {
         if let Some(error) = &waiting.closed {
             return Err(error.clone().into());
         }
+
+        // An empty queue accepts writes of any size. Otherwise one that exceeds the limit could never be made.
         let full = waiting.writes.len() + writes.len() > self.max_writes || waiting.bytes + bytes > self.max_bytes;
         if full && !waiting.writes.is_empty() {
             return Err(AppendError::Full {
@@ -80,12 +82,14 @@ impl WriteQueue {
                 queued_bytes: waiting.bytes,
             });
         }
+
         waiting.bytes += bytes;
         if waiting.writes.is_empty() {
             waiting.writes = writes;
         } else {
             waiting.writes.extend(writes);
         }
+
         drop(waiting);
         self.arrived.notify_one();
         Ok(())
@@ -119,6 +123,7 @@ impl WriteQueue {
                 && !waiting.needs_maintenance
                 && waiting.closed.is_none()
         };
+
         let mut waiting = match timeout {
             Some(timeout) => {
                 self.arrived
@@ -129,23 +134,34 @@ impl WriteQueue {
             None => self.arrived.wait_while(self.lock(), is_idle).expect(NOT_POISONED),
         };
         waiting.needs_maintenance = false;
+
+        let mut count = 0;
         let mut bytes = 0;
-        let count = waiting.writes.iter().take_while(|write| {
-            let fits = bytes < MAX_COMMIT_BYTES;
-            bytes += if fits { write.size() } else { 0 };
-            fits
-        });
-        let count = count.count();
+        for write in &waiting.writes {
+            if bytes >= MAX_COMMIT_BYTES {
+                break;
+            }
+            count += 1;
+            bytes += write.size();
+        }
+
         let rest = waiting.writes.split_off(count);
+        let writes = std::mem::replace(&mut waiting.writes, rest);
         waiting.bytes -= bytes;
-        let all = rest.is_empty();
+        let is_drained = waiting.writes.is_empty();
+        assert!(
+            !is_drained || waiting.bytes == 0,
+            "the queue is empty, but counts {} bytes",
+            waiting.bytes
+        );
+
         JournalWorkBatch {
-            writes: std::mem::replace(&mut waiting.writes, rest),
+            writes,
             bytes,
             trim: waiting.trim,
             trim_now: std::mem::take(&mut waiting.trim_now),
-            idle_waiter: waiting.idle_waiter.take_if(|_| all),
-            last: waiting.closed.is_some() && waiting.writes.is_empty(),
+            idle_waiter: if is_drained { waiting.idle_waiter.take() } else { None },
+            last: waiting.closed.is_some() && is_drained,
         }
     }
 

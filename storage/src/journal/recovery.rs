@@ -13,15 +13,15 @@ impl Journal {
     /// # Errors
     /// Returns an [`OpenError`] if the journal cannot be read.
     pub fn read_marks(&self, applied: Slot) -> Result<RecoveredState, OpenError> {
-        let marks = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
+        let metadata = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
         Ok(RecoveredState {
-            promised: marks.promised,
-            chosen: marks.chosen.max(applied),
-            recorded: marks.chosen,
+            promised: metadata.promised,
+            chosen: metadata.chosen.max(applied),
+            recorded: metadata.chosen,
             applied,
-            trimmed: marks.trimmed,
-            configurations: marks.configurations,
-            heard: marks.peer_watermarks,
+            trimmed: metadata.trimmed,
+            configurations: metadata.configurations,
+            heard: metadata.peer_watermarks,
             ..RecoveredState::default()
         })
     }
@@ -56,9 +56,14 @@ impl Journal {
             self.queue.trim_immediately(slot);
         }
         self.wait_until_idle();
-        let (id, then) = (WriteId(1), Vec::new());
-        self.append(vec![Write { id, records, then }])?;
+
+        self.append(vec![Write {
+            id: WriteId(1),
+            records,
+            then: Vec::new(),
+        }])?;
         self.wait_until_idle();
+
         // A failed write has closed the queue.
         self.append(Vec::new())
     }

@@ -90,37 +90,41 @@ impl RocksEngine {
             dir: dir.to_owned(),
             reason,
         };
+
         fs::create_dir_all(dir).map_err(|error| failed(error.to_string()))?;
-        if fs::read_dir(dir)
-            .map_err(|error| failed(error.to_string()))?
-            .next()
-            .is_some()
-        {
+        let files = fs::read_dir(dir).map_err(|error| failed(error.to_string()));
+        if files?.next().is_some() {
             return Err(OpenError::NotEmpty { dir: dir.to_owned() });
         }
+
         let mut options = options(JournalSettings::default(), None);
         options.create_if_missing(true);
         options.set_error_if_exists(true);
         let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
+
         // Written before the identity, so that a journal with an identity always has a mark, even after a power failure.
         SyncedMark::create(&dir.join(synced::FILE), synced::owner(identity), 0)
             .map_err(|error| failed(error.to_string()))?;
+
         let mut batch = WriteBatch::default();
         batch.put(IDENTITY, identity.to_bytes());
         if trimmed > Slot::ZERO {
             // A7: only chosen slots are trimmed.
-            let marks = WriteSet {
+            let changes = WriteSet {
                 chosen: Some(trimmed),
                 trimmed: Some(trimmed),
                 ..WriteSet::default()
             };
-            put_metadata(&mut batch, &marks);
+            put_metadata(&mut batch, &changes);
         }
         db.write_opt(batch, &synced())
             .map_err(|error| failed(error.to_string()))?;
+
         // Flush the identity to an SST file, so that the journal's owner is still known if the write-ahead log is lost.
         db.flush().map_err(|error| failed(error.to_string()))?;
         drop(db);
+
+        // The new directory can vanish in a power failure until its parent is synced.
         if let Some(parent) = dir.canonicalize().map_err(|error| failed(error.to_string()))?.parent() {
             File::open(parent)
                 .and_then(|parent| parent.sync_all())
@@ -136,23 +140,32 @@ impl RocksEngine {
         budget: Option<&MemoryBudget>,
     ) -> Result<RocksEngine, OpenError> {
         check_exists(dir)?;
+        // Files are repaired below before RocksDB takes its lock, which would damage those of a running process.
         if let Some(holder) = lock_holder(&dir.join("LOCK")) {
             return Err(OpenError::Locked {
                 dir: dir.to_owned(),
                 holder: Some(holder),
             });
         }
+
         let failed = |error: std::io::Error| OpenError::Engine {
             dir: dir.to_owned(),
             reason: error.to_string(),
         };
+
         let tail = tail::check(dir)?;
         manifest::repair(dir).map_err(|fault| manifest_error(dir, fault))?;
-        let marked = dir.join(synced::FILE);
-        let mark = synced::read(&marked).map_err(failed)?;
+
+        let mark_path = dir.join(synced::FILE);
+        let mark = synced::read(&mark_path).map_err(failed)?;
         let owner = synced::owner(expected);
-        let reached = matches!(mark, synced::SyncedMarkFile::Mark { owner: of, number, .. } if of == owner && number <= tail.last);
-        if !reached || tail.torn_tail.is_some() || ValueLog::exists_in(dir).map_err(failed)? {
+        let reaches_mark = match mark {
+            synced::SyncedMarkFile::Mark {
+                owner: found, number, ..
+            } => found == owner && number <= tail.last,
+            synced::SyncedMarkFile::Missing | synced::SyncedMarkFile::Unreadable => false,
+        };
+        if !reaches_mark || tail.torn_tail.is_some() || ValueLog::exists_in(dir).map_err(failed)? {
             // Either the log files do not reach the synced mark, or a log file must be truncated, or the value log must
             // be checked against RocksDB's rows. Open the journal read-only first, so that a damaged one is not
             // modified.
@@ -161,19 +174,23 @@ impl RocksEngine {
             check_synced_mark(dir, format, &mark, owner, db.latest_sequence_number())?;
             RecoveredValueLog::read(&db, dir, owner)?;
         }
-        if let Some(loose) = tail.torn_tail {
-            loose.truncate().map_err(failed)?;
+
+        if let Some(torn_tail) = tail.torn_tail {
+            torn_tail.truncate().map_err(failed)?;
         }
+
         let (db, memory) = open_db(dir, settings, budget)?;
         let format = check_identity(&db, dir, expected)?;
         let last = db.latest_sequence_number();
         check_synced_mark(dir, format, &mark, owner, last)?;
+
         let mark = match mark {
             synced::SyncedMarkFile::Mark { number, cell, .. } if format >= JournalFormat::SYNCED => {
-                SyncedMark::open(&marked, owner, number, cell, last)
+                SyncedMark::open(&mark_path, owner, number, cell, last)
             }
-            _ => SyncedMark::create(&marked, owner, last),
+            _ => SyncedMark::create(&mark_path, owner, last),
         };
+
         let found = RecoveredValueLog::read(&db, dir, owner)?;
         let engine = RocksEngine {
             db,
@@ -194,6 +211,7 @@ impl RocksEngine {
             value_log_bytes: AtomicU64::new(0),
             unindexed: Mutex::default(),
         };
+
         engine.resume(format, found).map_err(|error| OpenError::Engine {
             dir: dir.to_owned(),
             reason: error.to_string(),
@@ -207,19 +225,24 @@ impl RocksEngine {
             let mut batch = WriteBatch::default();
             batch.put(IDENTITY, self.identity.to_bytes());
             self.write(batch)?;
-            let (dir, from, to) = (self.files.dir.display(), format.0, JournalFormat::PLAIN.0);
+            let dir = self.files.dir.display();
+            let from = format.0;
+            let to = JournalFormat::PLAIN.0;
             tracing::info!(%dir, from, to, "journal format upgraded");
         }
+
         // Unreadable metadata is reported by the recovery that follows.
         if let Ok(metadata) = self.metadata() {
             let live = EntrySizes::spread(metadata.trimmed, metadata.chosen, self.flushed_bytes());
             lock(&self.scratch).flush_policy = FlushPolicy::new(live);
         }
+
         let Some(found) = found else { return Ok(()) };
         *lock(&self.unindexed) = found.unindexed.clone();
         let owner = synced::owner(&self.identity);
         let values =
             ValueLog::resume(Arc::clone(&self.files), self.file_bytes, owner, found).map_err(value_log_error)?;
+
         self.value_log_bytes.store(values.size(), Ordering::Relaxed);
         lock(&self.scratch).values = Some(values);
         self.files.allow();
@@ -241,13 +264,17 @@ impl RocksEngine {
         if !self.files.are_allowed() || !changes.entries.iter().any(is_large) {
             return Ok(None);
         }
+
         let values = match values {
             Some(values) => values,
             None => values.insert(self.create_value_log()?),
         };
+
         let appended = values.append(changes).map_err(value_log_error)?;
         reached(CrashPoint::Appended);
         background::check_health(&self.db)?;
+
+        // Readers must find the entries as soon as the commit is reported, although they have no rows yet.
         appended.add_to(&mut lock(&self.unindexed));
         Ok(Some(appended))
     }
@@ -256,6 +283,7 @@ impl RocksEngine {
     fn create_value_log(&self) -> Result<ValueLog, EngineError> {
         let owner = synced::owner(&self.identity);
         let mut values = ValueLog::begin(self.files(), self.file_bytes, owner).map_err(value_log_error)?;
+
         let mut batch = WriteBatch::default();
         batch.put(IDENTITY, self.identity.encode(JournalFormat(FORMAT)));
         values.index_into(&mut batch, None);
@@ -275,13 +303,16 @@ impl RocksEngine {
         let bytes: usize = entries.iter().map(|(_, logged)| logged.value().size()).sum();
         let rows = entries.len() + unindexed.entries.len();
         let mut batch = WriteBatch::with_capacity_bytes(bytes + rows * MAX_ENTRY_OVERHEAD + 128);
-        for (slot, place) in unindexed.entries {
-            batch.put(log_key(slot), entry::encode_pointer(slot, place));
+
+        // The older changes come first, because a later put of the same key replaces an earlier one.
+        for (slot, location) in unindexed.entries {
+            batch.put(log_key(slot), entry::encode_pointer(slot, location));
             scratch.flush_policy.add(slot, MAX_ENTRY_OVERHEAD);
         }
         if unindexed.chosen > Slot::ZERO {
             batch.put(CHOSEN, unindexed.chosen.0.to_be_bytes());
         }
+
         for (slot, logged) in entries {
             entry::encode(*slot, logged, &mut scratch.entry);
             batch.put(log_key(*slot), &scratch.entry);
@@ -290,6 +321,7 @@ impl RocksEngine {
         if scratch.entry.capacity() > MAX_SCRATCH_BYTES {
             scratch.entry = BytesMut::new();
         }
+
         put_metadata(&mut batch, changes);
         if let Some(trimmed) = changes.trimmed
             && self.should_compact(&scratch.flush_policy, trimmed)
@@ -297,12 +329,15 @@ impl RocksEngine {
             request_compaction(&mut batch, trimmed);
             scratch.needs_flush = true;
         }
+
         if let Some(values) = &mut scratch.values {
             values.index_into(&mut batch, changes.trimmed);
         }
+
         let bytes = batch.size_in_bytes();
         self.write(batch)?;
         *lock(&self.unindexed) = UnindexedCommits::default();
+
         let zeros = scratch.preallocator.on_commit(bytes);
         zeros.map_err(|error| EngineError::Io {
             target: "preallocation of the write-ahead log",
@@ -313,20 +348,22 @@ impl RocksEngine {
     /// Tells the state where the command batches of these entries are stored in the value log, so that the state can
     /// point to large values instead of copying them.
     fn publish_locations(&self, changes: &WriteSet, appended: Option<&AppendedCommit>) {
-        let places = appended.map_or(&[][..], AppendedCommit::entries);
+        let locations = appended.map_or(&[][..], AppendedCommit::entries);
+        let locate_batch = |index: usize, logged: &JournalEntry| {
+            let (_, entry) = locations.get(index)?;
+            let length = u32::try_from(large_batch(logged, self.files.large_bytes)?).ok()?;
+            // The batch is the last part of the encoded entry.
+            let offset = entry.offset + entry.length - length;
+            Some(ValueLocation {
+                offset,
+                length,
+                ..*entry
+            })
+        };
+
+        let entries = changes.entries.iter().enumerate();
         self.files
-            .record_batches(changes.entries.iter().enumerate().map(|(at, (slot, logged))| {
-                let batch = places.get(at).and_then(|(_, entry)| {
-                    let length = u32::try_from(large_batch(logged, self.files.large_bytes)?).ok()?;
-                    let offset = entry.offset + entry.length - length;
-                    Some(ValueLocation {
-                        offset,
-                        length,
-                        ..*entry
-                    })
-                });
-                (*slot, batch)
-            }));
+            .record_batches(entries.map(|(index, (slot, logged))| (*slot, locate_batch(index, logged))));
     }
 
     /// Makes a batch durable, and then updates the synced mark. A5: a failure of the engine's background threads is
@@ -334,6 +371,8 @@ impl RocksEngine {
     fn write(&self, batch: WriteBatch) -> Result<(), EngineError> {
         self.db.write_opt(batch, &self.synced)?;
         background::check_health(&self.db)?;
+        // A6: the mark follows the sync. A mark that was ahead of the disk would make an intact journal look damaged
+        // after a crash.
         self.with_mark(|mark| mark.raise(self.db.latest_sequence_number()))
     }
 
@@ -348,6 +387,7 @@ impl RocksEngine {
         if !self.can_flush() {
             return Ok(());
         }
+
         let mut options = FlushOptions::default();
         options.set_wait(false);
         self.db.flush_opt(&options).map_err(EngineError::from)
@@ -359,8 +399,10 @@ impl RocksEngine {
         if !self.memory.is_over_limit() {
             return Ok(());
         }
+
         *entry_buffer = BytesMut::new();
         self.memory.set_used(0);
+
         // The excess may be in a memtable that is being flushed, or that a reader still uses.
         if self.property("rocksdb.cur-size-active-mem-table") < self.memory.limit() / 2 {
             return Ok(());
@@ -400,11 +442,13 @@ fn open_db(
     settings: JournalSettings,
     budget: Option<&MemoryBudget>,
 ) -> Result<(DB, Arc<MemoryAccount>), OpenError> {
-    let (mut options, memory) = (options(settings, budget), Arc::default());
+    let mut options = options(settings, budget);
+    let memory = Arc::default();
     options.create_if_missing(false);
     if let Some(budget) = budget {
         budget.register_database(&memory, &mut options, BLOCK_CACHE_BYTES);
     }
+
     let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
     crate::info_log::remove_oversized(dir);
     Ok((db, memory))
@@ -441,11 +485,14 @@ impl StorageEngine for RocksEngine {
     fn commit(&self, changes: &WriteSet) -> Result<(), EngineError> {
         let scratch = &mut *lock(&self.scratch);
         let appended = self.append(changes, &mut scratch.values)?;
+        // A11: a restart recovers only entries and the chosen prefix from the value log. Any other change must also be
+        // synced in RocksDB before the commit is reported.
         match &appended {
             Some(appended) if appended.is_complete() => {}
             Some(_) => self.commit_rows(&[], changes, scratch)?,
             None => self.commit_rows(&changes.entries, changes, scratch)?,
         }
+
         if let Some(values) = &mut scratch.values {
             values.raise_mark().map_err(value_log_error)?;
             self.value_log_bytes.store(values.size(), Ordering::Relaxed);
@@ -459,6 +506,7 @@ impl StorageEngine for RocksEngine {
         if let Some(values) = &mut scratch.values {
             values.sync_mark_if_due(last).map_err(value_log_error)?;
         }
+
         if scratch.needs_flush && self.can_flush() {
             scratch.needs_flush = false;
             self.begin_flush()?;
@@ -466,6 +514,7 @@ impl StorageEngine for RocksEngine {
         if scratch.flush_policy.should_flush_early() {
             self.begin_flush()?;
         }
+
         self.enforce_memory_limit(&mut scratch.entry)?;
         self.with_mark(|mark| mark.sync_if_due(last))?;
         Ok(scratch.needs_flush.then_some(FLUSH_RETRY_INTERVAL))
@@ -477,7 +526,9 @@ impl StorageEngine for RocksEngine {
         if let Some(values) = &mut lock(&self.scratch).values {
             values.reclaim(to).map_err(value_log_error)?;
         }
+
         self.db.delete_file_in_range(log_key(Slot::ZERO), log_key(to))?;
+
         let memtable = self.property("rocksdb.cur-size-active-mem-table");
         let is_mostly_trimmed = lock(&self.scratch).flush_policy.trim(to, memtable);
         if is_mostly_trimmed && memtable >= self.min_flush_bytes {

@@ -57,6 +57,9 @@ pub(super) fn put_metadata(batch: &mut WriteBatch, changes: &WriteSet) {
     if let Some(process) = changes.process {
         batch.put(PROCESS, process.to_be_bytes());
     }
+
+    // A7: the deletion and the new trimmed slot are one atomic batch. Otherwise a crash could leave a gap that looks
+    // like damage.
     if let Some(slot) = changes.trimmed {
         batch.delete_range(log_key(Slot::ZERO), log_key(slot.next()));
         batch.put(TRIMMED, slot.0.to_be_bytes());
@@ -84,6 +87,7 @@ pub(super) fn read_metadata(db: &DB, unindexed: Slot) -> Result<JournalMetadata,
             _ => return Err(EngineError::invalid_row(PROMISED, format!("{bytes:?} is not a ballot"))),
         },
     };
+
     let slot = |key| number(db, key).map(|number| Slot(number.unwrap_or(0)));
     Ok(JournalMetadata {
         promised,
@@ -109,8 +113,10 @@ fn configurations(db: &DB) -> Result<Option<Configurations>, EngineError> {
 
 /// Reads the watermarks of the other members' disks. The list is empty if they were never recorded (A10).
 fn read_peer_watermarks(db: &DB) -> Result<Vec<(MemberId, DiskWatermark)>, EngineError> {
-    let bytes = db.get(PEER_WATERMARKS)?;
-    let decoded = bytes.map_or(Ok(Vec::new()), |bytes| DiskWatermark::decode_all(bytes.into()));
+    let Some(bytes) = db.get(PEER_WATERMARKS)? else {
+        return Ok(Vec::new());
+    };
+    let decoded = DiskWatermark::decode_all(bytes.into());
     decoded.map_err(|error| EngineError::invalid_row(PEER_WATERMARKS, error))
 }
 
@@ -138,6 +144,7 @@ pub(super) fn scan_entries(
     let mut current = cursor.seek(&log_key(from))?;
     let mut newer = unindexed.entries.range(from..).peekable();
     let mut files = ValueReader::new(dir);
+
     loop {
         let row = match current {
             Some((key, row)) => {
@@ -146,33 +153,36 @@ pub(super) fn scan_entries(
             }
             None => None,
         };
-        let (slot, kept) = match (
-            newer.next_if(|(slot, _)| row.is_none_or(|(older, _)| **slot <= older)),
-            row,
-        ) {
-            (Some((slot, place)), _) => (*slot, EntryLocation::InFile(*place)),
-            (None, Some((slot, row))) => (
-                slot,
-                entry::decode_pointer(slot, row).map_or(EntryLocation::InRow(row), EntryLocation::InFile),
-            ),
+
+        // An unindexed commit is newer than every row, so its entry takes precedence in the same slot.
+        let unindexed_entry = newer.next_if(|(slot, _)| row.is_none_or(|(row_slot, _)| **slot <= row_slot));
+        let (slot, stored) = match (unindexed_entry, row) {
+            (Some((slot, location)), _) => (*slot, EntryLocation::InFile(*location)),
+            (None, Some((slot, row))) => match entry::decode_pointer(slot, row) {
+                Some(location) => (slot, EntryLocation::InFile(location)),
+                None => (slot, EntryLocation::InRow(row)),
+            },
             (None, None) => return Ok(()),
         };
         if slot > to {
             return Ok(());
         }
-        let bytes = match kept {
+
+        let bytes = match stored {
             EntryLocation::InRow(row) => row,
-            EntryLocation::InFile(place) => match files.read(&[], place) {
+            EntryLocation::InFile(location) => match files.read(&[], location) {
                 Ok(bytes) => bytes,
                 // The entry was trimmed during this scan, and its file was deleted.
                 Err(ValueLogError::Damaged(_)) if number(db, TRIMMED)? >= Some(slot.0) => return Ok(()),
                 Err(error) => return Err(error.into()),
             },
         };
+
         if visit(slot, bytes).is_break() {
             return Ok(());
         }
-        if row.is_some_and(|(shown, _)| shown == slot) {
+
+        if row.is_some_and(|(row_slot, _)| row_slot == slot) {
             current = cursor.advance()?;
         }
     }

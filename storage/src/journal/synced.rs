@@ -104,23 +104,23 @@ pub(super) fn read(path: &Path) -> io::Result<SyncedMarkFile> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SyncedMarkFile::Missing),
         Err(error) => return Err(error),
     };
+
     let cells = (0..CELLS).filter_map(|cell| {
         let at = usize::try_from(cell * CELL_OFFSET).ok()?;
         let (owner, number) = decode(bytes.get(at..at + CELL_LEN)?)?;
         Some((number, owner, cell))
     });
     let cells: Vec<_> = cells.collect();
-    Ok(cells
-        .iter()
-        .max()
-        .map_or(SyncedMarkFile::Unreadable, |(number, owner, cell)| {
-            SyncedMarkFile::Mark {
-                owner: *owner,
-                number: *number,
-                cell: *cell,
-                single_cell: cells.len() < 2,
-            }
-        }))
+
+    let Some(&(number, owner, cell)) = cells.iter().max() else {
+        return Ok(SyncedMarkFile::Unreadable);
+    };
+    Ok(SyncedMarkFile::Mark {
+        owner,
+        number,
+        cell,
+        single_cell: cells.len() < 2,
+    })
 }
 
 fn encode(owner: u32, number: u64) -> [u8; CELL_LEN] {
@@ -139,6 +139,7 @@ fn decode(cell: &[u8]) -> Option<(u32, u64)> {
     if crc32c::crc32c(checked) != u32::from_le_bytes(*checksum) {
         return None;
     }
+
     let rest = checked
         .strip_prefix(MAGIC)?
         .strip_prefix(&FORMAT_VERSION.to_le_bytes())?;
@@ -154,6 +155,8 @@ impl SyncedMark {
         for cell in 0..CELLS {
             file.write_all_at(&encode(owner, number), cell * CELL_OFFSET)?;
         }
+
+        // The content is durable before the rename, so that a crash cannot leave an unreadable mark.
         file.sync_all()?;
         fs::rename(&new, path)?;
         File::open(path.parent().unwrap_or(path))?.sync_all()?;
@@ -166,6 +169,7 @@ impl SyncedMark {
             number >= found,
             "A6: the journal ends at change {number}, but was durable up to {found}"
         );
+
         let file = File::options().write(true).open(path)?;
         let mut mark = SyncedMark::new(file, owner, found, (cell + 1) % CELLS);
         // The changes that RocksDB has recovered are also on the disk, even if they were never acknowledged.
@@ -194,6 +198,7 @@ impl SyncedMark {
         if number == self.number {
             return Ok(());
         }
+
         self.file
             .write_all_at(&encode(self.owner, number), self.next * CELL_OFFSET)?;
         self.next = (self.next + 1) % CELLS;

@@ -46,6 +46,7 @@ pub(super) fn check(dir: &Path) -> Result<WalSummary, OpenError> {
         dir: dir.to_owned(),
         what,
     };
+
     let files = log_files(dir).map_err(failed)?;
     let mut tail = WalSummary::default();
     for path in &files {
@@ -58,6 +59,7 @@ pub(super) fn check(dir: &Path) -> Result<WalSummary, OpenError> {
                 bytes.len()
             ))
         })?;
+
         tail.files += 1;
         tail.bytes += bytes.len() as u64;
         tail.batches += content.batches;
@@ -67,6 +69,7 @@ pub(super) fn check(dir: &Path) -> Result<WalSummary, OpenError> {
         tail.last = tail.last.max(content.last);
         tail.torn_tail = TornTail::after(path, content.end, written);
     }
+
     if tail.files == 0 {
         return Err(damaged(
             "it has no log file, and an open journal always has one".to_owned(),
@@ -85,6 +88,7 @@ pub(super) fn log_files(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
             files.push((number, path));
         }
     }
+
     files.sort();
     Ok(files.into_iter().map(|(_, path)| path).collect())
 }
@@ -104,8 +108,8 @@ struct LogFileSummary {
     last: u64,
     /// The offset of the end of the last complete batch.
     end: usize,
-    /// The beginning of a batch that is not complete yet.
-    begun: Option<Vec<u8>>,
+    /// The header of a batch that is not complete yet, as far as it was read.
+    partial_header: Option<Vec<u8>>,
 }
 
 /// The length of a batch header, which holds the first sequence number and the number of changes.
@@ -116,15 +120,17 @@ impl LogFileSummary {
     fn add_record(&mut self, kind: u8, data: &[u8]) {
         let mut header = match kind {
             FULL | FIRST => Vec::new(),
-            MIDDLE | LAST => self.begun.take().unwrap_or_default(),
+            MIDDLE | LAST => self.partial_header.take().unwrap_or_default(),
             // RocksDB's own metadata.
             _ => return,
         };
         header.extend_from_slice(&data[..data.len().min(BATCH_HEADER_LEN - header.len())]);
+
         if kind == FIRST || kind == MIDDLE {
-            self.begun = Some(header);
+            self.partial_header = Some(header);
             return;
         }
+
         self.batches += 1;
         if let Some((number, count)) = header.split_first_chunk::<8>()
             && let Ok(count) = <[u8; 4]>::try_from(count)
@@ -144,7 +150,7 @@ fn verify(bytes: &[u8], is_newest: bool) -> Result<LogFileSummary, usize> {
         match records::at(bytes, at) {
             ParsedRecord::Record { kind, data, next } => {
                 content.add_record(kind, data);
-                if content.begun.is_none() {
+                if content.partial_header.is_none() {
                     content.end = next;
                 }
                 at = next;

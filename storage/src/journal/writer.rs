@@ -55,6 +55,7 @@ pub(super) fn spawn(
     } = hooks;
     let reporter = Arc::new(FailureReporter::new(Arc::clone(&queue), failed));
     let thread_reporter = Arc::clone(&reporter);
+
     let writer = JournalWriter {
         engine,
         queue,
@@ -67,6 +68,7 @@ pub(super) fn spawn(
         sizes: EntrySizes::default(),
         commits: 0,
     };
+
     std::thread::Builder::new()
         .name("journal".to_owned())
         .spawn(move || writer.run(release, persisted, thread_reporter))
@@ -104,13 +106,19 @@ impl JournalWriter {
                 last,
             } = self.queue.take(requested_trim, maintenance_delay);
             requested_trim = trim;
-            if let Some(hook) = self.queue.pre_commit_hook.get().filter(|_| !writes.is_empty()) {
+
+            if !writes.is_empty()
+                && let Some(hook) = self.queue.pre_commit_hook.get()
+            {
                 hook();
             }
+
             let (changes, messages, newest) = self.merge_writes(writes, trim, trim_now);
+            // A5: there is no retry. The kernel may have dropped the pages, so a later sync proves nothing.
             if let Err(error) = self.commit(&changes, bytes) {
                 return reporter.report(JournalError::Write(error.to_string()));
             }
+
             // A3: the messages may be sent only now that their records are durable. They are sent before the write is
             // reported to the core.
             let is_reported = reporter.unless_failed(|| {
@@ -126,16 +134,20 @@ impl JournalWriter {
             if !is_reported {
                 return;
             }
+
             maintenance_delay = match self.run_maintenance(&changes, last) {
                 Ok(delay) => delay,
                 Err(error) => return reporter.report(JournalError::Write(error.to_string())),
             };
+
             self.metrics.queue_bytes.set(self.queue.bytes() as i64);
             if let Some(idle_waiter) = idle_waiter {
+                // The next writes may come from a new replica, whose ids start again.
                 self.last_write = WriteId::default();
                 // The caller may have stopped waiting.
                 let _ = idle_waiter.send(());
             }
+
             if last {
                 return;
             }
@@ -162,9 +174,11 @@ impl JournalWriter {
         if !writes.is_empty() {
             self.metrics.batch_writes.observe(writes.len() as f64);
         }
+
         let mut changes = WriteSet::default();
         let mut messages = Vec::new();
         let mut newest = None;
+
         for write in writes {
             assert!(
                 write.id > self.last_write,
@@ -179,6 +193,7 @@ impl JournalWriter {
             }
             messages.extend(write.then);
         }
+
         if trim > self.metadata.trimmed && (trim_now || self.is_worth_trimming(trim)) {
             // A7: only chosen slots are trimmed, so the recorded chosen prefix can be raised to the trimmed slot.
             if trim > self.metadata.chosen {
@@ -189,6 +204,7 @@ impl JournalWriter {
             changes.trimmed = Some(trim);
             self.sizes.trim(trim);
         }
+
         (changes, messages, newest)
     }
 
@@ -238,6 +254,7 @@ impl JournalWriter {
             "A7: slot {slot} must not be written, because everything up to {} is trimmed",
             self.metadata.trimmed
         );
+
         self.last_slot = self.last_slot.max(slot);
         self.sizes.add(slot, logged.value().size() as u64);
         changes.entries.push((slot, logged));
@@ -248,17 +265,20 @@ impl JournalWriter {
         if *changes == WriteSet::default() {
             return Ok(());
         }
-        let begun = Instant::now();
+
+        let started = Instant::now();
         reached(CrashPoint::Commit);
         self.engine.commit(changes)?;
         reached(CrashPoint::Synced);
         if changes.trimmed.is_some() {
             reached(CrashPoint::Trimmed);
         }
+
         if !self.sync_delay.is_zero() {
             std::thread::sleep(self.sync_delay);
         }
-        self.metrics.sync_seconds.observe(begun.elapsed().as_secs_f64());
+
+        self.metrics.sync_seconds.observe(started.elapsed().as_secs_f64());
         self.metrics.batch_bytes.observe(bytes as f64);
         self.metrics
             .log_entries

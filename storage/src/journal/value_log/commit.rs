@@ -47,26 +47,31 @@ impl ValueLogCommit {
         let mut chunks = vec![Bytes::new()];
         let mut entries = Vec::with_capacity(changes.entries.len());
         let mut offset = at.offset + narrow(HEAD_LEN);
+
         for (slot, logged) in &changes.entries {
             let (checksum, content) = entry::encode_vectored(*slot, logged);
             let length = narrow(checksum.len() + content.iter().map(Bytes::len).sum::<usize>());
             let head = [&slot.0.to_le_bytes()[..], &length.to_le_bytes(), &checksum];
             chunks.push(head.concat().into());
             chunks.extend(content);
-            let place = ValueLocation {
+
+            let location = ValueLocation {
                 file: at.file,
                 offset: offset + narrow(ENTRY_HEAD_LEN),
                 length,
             };
-            entries.push((*slot, place));
-            offset = place.offset + length;
+            entries.push((*slot, location));
+            offset = location.offset + length;
         }
+
+        // The head has the total length, so its chunk is filled in last.
         let chosen = changes.chosen.unwrap_or(Slot::ZERO);
         let length = offset - at.offset - narrow(HEAD_LEN);
         let fields = [&length.to_le_bytes()[..], &chosen.0.to_le_bytes(), &[complete.into()]].concat();
         chunks[0] = [&checksum(salt, at, &fields).to_le_bytes()[..], &fields]
             .concat()
             .into();
+
         let commit = ValueLogCommit {
             entries,
             chosen,
@@ -82,21 +87,26 @@ impl ValueLogCommit {
         let (length, chosen, complete) = head(bytes, salt, at)?;
         let mut rest = bytes.get(HEAD_LEN..HEAD_LEN + length as usize)?;
         let end = at.offset.checked_add(HEAD_LEN as u32)?.checked_add(length)?;
+
         let mut entries = Vec::new();
         while !rest.is_empty() {
-            let (slot, behind) = rest.split_first_chunk()?;
-            let (length, behind) = behind.split_first_chunk()?;
-            let (slot, length) = (Slot(u64::from_le_bytes(*slot)), u32::from_le_bytes(*length));
-            let place = ValueLocation {
+            let (slot, remaining) = rest.split_first_chunk()?;
+            let (length, remaining) = remaining.split_first_chunk()?;
+            let slot = Slot(u64::from_le_bytes(*slot));
+            let length = u32::from_le_bytes(*length);
+            let location = ValueLocation {
                 file: at.file,
-                offset: end - behind.len() as u32,
+                offset: end - remaining.len() as u32,
                 length,
             };
-            let (content, behind) = behind.split_at_checked(length as usize)?;
+
+            // A power failure can keep the head of a commit, and lose any of its other pages.
+            let (content, remaining) = remaining.split_at_checked(length as usize)?;
             entry::verify(slot, content).ok()?;
-            entries.push((slot, place));
-            rest = behind;
+            entries.push((slot, location));
+            rest = remaining;
         }
+
         Some(ValueLogCommit {
             entries,
             chosen,
@@ -119,6 +129,7 @@ fn head(bytes: &[u8], salt: u32, at: LogPosition) -> Option<(u32, Slot, bool)> {
     let (chosen, [complete @ 0..=1]) = rest.split_first_chunk()? else {
         return None;
     };
+
     let length = u32::from_le_bytes(*length);
     let is_head = length > 0 && u32::from_le_bytes(*stored) == checksum(salt, at, fields);
     is_head.then_some((length, Slot(u64::from_le_bytes(*chosen)), *complete == 1))

@@ -107,6 +107,7 @@ impl RecoveredValueLog {
         let found = row
             .map(|row| RecoveredValueLog::from_index_row(&row, dir, owner))
             .transpose();
+
         let dir = dir.to_owned();
         found.map_err(|fault| match fault {
             ValueLogError::Damaged(what) => OpenError::Damaged { dir, what },
@@ -117,9 +118,12 @@ impl RecoveredValueLog {
     fn from_index_row(row: &[u8], dir: &Path, owner: u32) -> Result<RecoveredValueLog, ValueLogError> {
         let index = postcard::from_bytes::<ValueLogIndex>(row);
         let index = index.map_err(|error| ValueLogError::Damaged(format!("invalid value log index: {error}")))?;
+
+        // A12: the index lists only durable commits, so a shorter file has lost some.
         for (file, listed) in &index.files {
             values::check_length(dir, *file, listed.length.into())?;
         }
+
         let mark = synced::read(&dir.join(MARK_FILE))
             .map_err(|error| ValueLogError::Unreadable(format!("{MARK_FILE}: {error}")))?;
         let mut found = RecoveredValueLog {
@@ -128,36 +132,45 @@ impl RecoveredValueLog {
             mark: mark.validate(owner, MARK_FILE).map_err(ValueLogError::Damaged)?,
             unsynced_tail: Vec::new(),
         };
+
         if found.index.files.contains_key(&found.index.end.file) && !mutated(ValueLogMutant::EndUnread) {
             found.read_tail(dir)?;
         }
+
         // A12: the value log must reach its synced mark.
-        let (end, durable) = (found.index.end, LogPosition::from_number(found.mark.0));
+        let end = found.index.end;
+        let durable = LogPosition::from_number(found.mark.0);
         if end < durable && !mutated(ValueLogMutant::MarkIgnored) {
             return Err(ValueLogError::Damaged(format!(
                 "the end of the value log is missing or damaged: it was durable up to {durable}, and can be read up to {end}"
             )));
         }
+
         Ok(found)
     }
 
     /// Reads the complete commits after the end of the index. Only the last commit may be unreadable, because its write
     /// was never acknowledged.
     fn read_tail(&mut self, dir: &Path) -> Result<(), ValueLogError> {
-        let (salt, begin) = (self.index.salt, self.index.end);
+        let salt = self.index.salt;
+        let begin = self.index.end;
         let mut bytes = Vec::new();
         let read = File::open(dir.join(values::name(begin.file))).and_then(|mut file| {
             file.seek(SeekFrom::Start(begin.offset.into()))?;
             file.read_to_end(&mut bytes)
         });
         read.map_err(|error| ValueLogError::from_io(begin.file, &error))?;
+
         let within = |at: LogPosition| (at.offset - begin.offset) as usize;
+        // A11: an incomplete commit has further changes in RocksDB. If the index ends before it, those are not durable,
+        // so it was never acknowledged.
         while let Some(commit) = ValueLogCommit::decode(&bytes[within(self.index.end)..], salt, self.index.end)
             && (commit.complete || mutated(ValueLogMutant::HalfTaken))
         {
             self.index.add(&commit);
             self.unindexed.add(&commit);
         }
+
         let end = self.index.end;
         // A12: a commit is written only after the previous commit is durable, so an unreadable commit that is followed
         // by a valid one is damage.
@@ -166,8 +179,9 @@ impl RecoveredValueLog {
                 "the commit at {end} cannot be read, and it is not the last one"
             )));
         }
-        self.unsynced_tail =
-            bytes[within(LogPosition::from_number(self.mark.0).clamp(begin, end))..within(end)].to_vec();
+
+        let unsynced_from = LogPosition::from_number(self.mark.0).clamp(begin, end);
+        self.unsynced_tail = bytes[within(unsynced_from)..within(end)].to_vec();
         Ok(())
     }
 }

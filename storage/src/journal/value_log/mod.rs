@@ -141,7 +141,8 @@ impl ValueLog {
         owner: u32,
         found: RecoveredValueLog,
     ) -> io::Result<ValueLog> {
-        let (end, (marked, cell)) = (found.index.end, found.mark);
+        let end = found.index.end;
+        let (marked, cell) = found.mark;
         if !found.unsynced_tail.is_empty() {
             // Write the bytes again, because after a failed sync the kernel keeps pages in its cache that it never
             // writes back.
@@ -154,6 +155,7 @@ impl ValueLog {
             )?;
             file.sync_data()?;
         }
+
         let mark = SyncedMark::open(&shared.dir.join(MARK_FILE), owner, marked, cell, end.number())?;
         ValueLog::new(shared, file_bytes, found.index, mark)
     }
@@ -168,6 +170,7 @@ impl ValueLog {
     ) -> io::Result<ValueLog> {
         let mut trimmed = values::list(&shared.dir)?;
         trimmed.retain(|file| !index.files.contains_key(file));
+
         let mut log = ValueLog {
             shared,
             file_bytes,
@@ -183,22 +186,37 @@ impl ValueLog {
 
     /// Makes the entries and the chosen prefix of these changes durable.
     pub(super) fn append(&mut self, changes: &WriteSet) -> io::Result<AppendedCommit> {
-        let goes_on = self.newest.take().filter(|_| self.index.end.offset < self.file_bytes);
-        let complete = goes_on.is_some() && changes.has_only_entries();
-        let (at, newest) = match goes_on {
+        let mut active = self.newest.take();
+        if self.index.end.offset >= self.file_bytes {
+            active = None;
+        }
+
+        // A11: a start deletes every file that the index lacks, so the first commit of a file also needs RocksDB.
+        let complete = active.is_some() && changes.has_only_entries();
+        let (at, newest) = match active {
             Some(newest) => (self.index.end, newest),
             None => self.create()?,
         };
         let newest = self.newest.insert(newest);
+
         let (commit, chunks) = ValueLogCommit::encode(changes, complete, self.index.salt, at);
         commit::write(&newest.file, &chunks)?;
         newest.end = commit.end.offset.into();
         newest.length = newest.length.max(newest.end);
+
         if let Some(zeros) = newest.zeros.record_commit((commit.end.offset - at.offset) as usize) {
             newest.file.write_all_at(zeros, newest.length)?;
             newest.length += zeros.len() as u64;
         }
+
         newest.file.sync_data()?;
+
+        assert!(
+            commit.end > self.index.end,
+            "A12: a commit ends at {}, and the value log at {}",
+            commit.end,
+            self.index.end
+        );
         self.index.add(&commit);
         self.indexed = false;
         Ok(AppendedCommit(commit))
@@ -209,12 +227,14 @@ impl ValueLog {
             file: self.index.end.file + 1,
             offset: 0,
         };
+
         let newest = ActiveFile {
             file: File::create_new(self.shared.dir.join(values::name(at.file)))?,
             end: 0,
             length: 0,
             zeros: PreallocatedSpace::default(),
         };
+        // Syncing a file does not make its directory entry durable.
         File::open(&self.shared.dir)?.sync_all()?;
         Ok((at, newest))
     }
@@ -226,10 +246,14 @@ impl ValueLog {
             let unneeded = self.index.files.extract_if(.., |_, listed| listed.last <= trimmed.0);
             self.trimmed.extend(unneeded.map(|(file, _)| file));
         }
+
+        // A file that has left the index is about to be deleted, so nothing may be appended to it.
         if !self.index.files.contains_key(&self.index.end.file) {
             self.newest = None;
         }
-        if !std::mem::replace(&mut self.indexed, true) || !self.trimmed.is_empty() {
+
+        let was_indexed = std::mem::replace(&mut self.indexed, true);
+        if !was_indexed || !self.trimmed.is_empty() {
             batch.put(VALUE_FILES, self.index.encode());
         }
     }
@@ -250,6 +274,7 @@ impl ValueLog {
         for file in self.trimmed.drain(..) {
             fs::remove_file(self.shared.dir.join(values::name(file)))?;
         }
+
         self.shared.trim(to, self.index.oldest());
         Ok(())
     }
