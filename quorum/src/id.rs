@@ -21,6 +21,7 @@ macro_rules! number {
 number! {
     /// The number of a node for the lifetime of the cluster. Numbers start at 1, because the etcd API and a ballot
     /// without a leader use 0 for "none".
+    #[derive(Default)]
     NodeId
 }
 

@@ -213,17 +213,19 @@ pub(super) fn not_served(what: &str) -> Status {
 
 #[cfg(test)]
 mod tests {
+    use quorum::NodeId;
+
     use super::*;
 
     #[test]
     fn texts_and_codes_are_those_that_clients_know() {
         let healthy = NodeStatus {
-            leader: Some(1),
+            leader: Some(NodeId(1)),
             healthy: true,
             ..NodeStatus::default()
         };
         let no_quorum = NodeStatus {
-            leader: Some(1),
+            leader: Some(NodeId(1)),
             healthy: false,
             ..NodeStatus::default()
         };

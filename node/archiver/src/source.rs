@@ -7,6 +7,7 @@ use archive::{Descriptor, HistoryId, Mark, Timestamp};
 use engine::backup::{BackupProgress, ProgressSample};
 use engine::metrics::BackupMetrics;
 use paxos::{Slot, Value};
+use quorum::NodeId;
 use settings::Settings;
 use settings::keyspace::DEFAULT;
 use storage::journal::LoadError;
@@ -97,7 +98,7 @@ impl LogSource {
     }
 
     /// Returns whether `node` is a member of the log, in a region that the adopted placement allows.
-    pub(super) fn is_member_inside(&self, node: u64) -> bool {
+    pub(super) fn is_member_inside(&self, node: NodeId) -> bool {
         let (status, placement) = (self.replica.status(), self.progress.placement());
         status
             .member(node)

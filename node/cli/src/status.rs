@@ -16,9 +16,9 @@ use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use client::survey::keyspaces::{self, KeyspaceSummary};
 use client::survey::verdict::{VerdictError, fetch, fetch_from};
 use control::verdict::Verdict;
+use quorum::Configuration;
 use quorum::goal::find_improvement;
 use quorum::latency::RoundTrips;
-use quorum::{Configuration, NodeId};
 use serde_json::{Value, json};
 use status::{Abstention, MemoryStatus, NodeStatus, Role};
 use tabled::builder::Builder;
@@ -245,7 +245,7 @@ fn rejection<'a>(live: &ClusterStatus, now: &'a Availability, status: &NodeStatu
     if live.is_earlier_incarnation(status) && !is_needed {
         return Some(OLD_DATA_DIRECTORY);
     }
-    now.rejection(NodeId(status.node))
+    now.rejection(status.node)
 }
 
 /// Returns an extra line for each node that runs at another address than its recorded one.
@@ -502,7 +502,7 @@ fn format_abstention(reason: Abstention) -> String {
 /// current ballot, such as follower.
 fn role(status: &NodeStatus) -> &'static str {
     let newest = status.newest().map(|newest| &newest.configuration.members);
-    let member = newest.map(|members| members.iter().find(|member| member.node.0 == status.node));
+    let member = newest.map(|members| members.iter().find(|member| member.node == status.node));
     match (member, status.role) {
         (Some(None), _) => "not a member",
         (Some(Some(member)), _) if !member.role.votes() => "learner",
@@ -521,6 +521,7 @@ fn epoch(status: &NodeStatus) -> String {
 
 #[cfg(test)]
 mod tests {
+    use quorum::NodeId;
     use status::ConfigurationStatus;
 
     use super::*;
@@ -545,9 +546,9 @@ mod tests {
     #[test]
     fn a_row_names_the_leader_and_each_fault() {
         let status = NodeStatus {
-            node: 2,
+            node: NodeId(2),
             name: "b".to_owned(),
-            leader: Some(1),
+            leader: Some(NodeId(1)),
             healthy: false,
             chosen: 9,
             applied: 7,
@@ -567,7 +568,7 @@ mod tests {
         });
         learner.role = Role::Follower;
         assert_eq!(NodeRow::from_status("e", &learner).role, "learner");
-        learner.node = 3;
+        learner.node = NodeId(3);
         assert_eq!(NodeRow::from_status("e", &learner).role, "not a member");
         let failure = RequestError::Unsupported {
             endpoint: "e".to_owned(),

@@ -85,7 +85,7 @@ pub fn admit_bulk_write(status: &NodeStatus, bytes: u64) -> Result<(), CapacityE
 /// Returns [`CapacityError::Space`] for a member that lacks the space.
 pub fn admit_keyspace(status: &NodeStatus, configuration: &Configuration) -> Result<(), CapacityError> {
     let lack = |member: &Member| {
-        let headroom = status.member(member.node.0)?.headroom_bytes?;
+        let headroom = status.member(member.node)?.headroom_bytes?;
         (headroom < KEYSPACE_BYTES).then(|| CapacityError::Space {
             member: member.name.clone(),
             available: ByteSize(headroom),
@@ -101,6 +101,7 @@ pub fn admit_keyspace(status: &NodeStatus, configuration: &Configuration) -> Res
 
 #[cfg(test)]
 mod tests {
+    use quorum::NodeId;
     use status::MemberStatus;
 
     use super::*;
@@ -109,7 +110,7 @@ mod tests {
 
     fn status(headrooms: &[Option<u64>]) -> NodeStatus {
         let member = |(node, headroom): (u64, &Option<u64>)| MemberStatus {
-            node,
+            node: NodeId(node),
             name: format!("n{node}"),
             headroom_bytes: *headroom,
             ..MemberStatus::default()

@@ -155,14 +155,14 @@ mod tests {
             (None, false, None),
         ] {
             let member = |node: u64, spoke, voter| MemberStatus {
-                node,
+                node: NodeId(node),
                 name: format!("n{node}"),
                 spoke,
                 voter,
                 ..MemberStatus::default()
             };
             let status = NodeStatus {
-                node: 1,
+                node: NodeId(1),
                 members: vec![member(1, None, true), member(2, spoke, voter)],
                 ..NodeStatus::default()
             };

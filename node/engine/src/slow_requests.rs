@@ -230,9 +230,9 @@ impl<'r> RequestTimer<'r> {
         let read = self.stages[1].unwrap_or(now);
         let consensus = self.stages[0].unwrap_or(read);
         let took = |step: Option<(LogStep, Duration)>| step.map(|(_, took)| took);
-        let name = |node: u64| status.member(node).map(|member| member.name.as_str());
+        let name = |node| status.member(node).map(|member| member.name.as_str());
         let waited_for = match quorum {
-            Some((LogStep::Quorum(node), _)) => name(node.0),
+            Some((LogStep::Quorum(node), _)) => name(node),
             _ => None,
         };
         let remote_leader = status.leader.filter(|leader| *leader != status.node);

@@ -108,7 +108,7 @@ impl Migration<'_> {
         let (mut unconfirmed, mut outdated) = (Vec::new(), Vec::new());
         let members = self.live.newest().members().iter();
         for member in members.filter(|member| self.is_placed_in(&member.region)) {
-            let node = self.live.nodes.iter().find(|(_, node)| node.node == member.node.0);
+            let node = self.live.nodes.iter().find(|(_, node)| node.node == member.node);
             if !node.is_some_and(|(endpoint, _)| has_applied(endpoint)) {
                 unconfirmed.push(member.name.as_str());
             }

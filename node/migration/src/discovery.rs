@@ -118,7 +118,7 @@ pub(super) fn check_not_self(
     let (_, own) = &live.nodes[0];
     if status
         .header
-        .is_none_or(|header| own.member(header.member_id).is_none())
+        .is_none_or(|header| own.members.iter().all(|member| member.node.0 != header.member_id))
     {
         return Ok(());
     }

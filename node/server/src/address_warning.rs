@@ -25,7 +25,7 @@ impl AddressWarning {
     /// Returns the warning, unless the entry has got another address since the check.
     pub(crate) fn current(&self, status: &NodeStatus) -> Option<String> {
         let members = &status.newest()?.configuration.members;
-        let own = members.iter().find(|member| member.node.0 == status.node)?;
+        let own = members.iter().find(|member| member.node == status.node)?;
         let mismatch = self.0.borrow();
         let mismatch = mismatch.as_ref().filter(|it| it.entry_address == own.address)?;
         Some(mismatch.text.clone())

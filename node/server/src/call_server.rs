@@ -187,18 +187,18 @@ fn has_run(status: &NodeStatus, node: NodeId) -> CallResponse {
     }
     let mut initial_members = status.genesis.iter().flat_map(|genesis| &genesis.members);
     let initial = initial_members.find(|member| member.node == node);
-    CallResponse::HasRun(status.member(node.0).is_none_or(|member| {
+    CallResponse::HasRun(status.member(node).is_none_or(|member| {
         member.started == Some(true) || initial.is_none_or(|initial| initial.incarnation.0 != member.incarnation)
     }))
 }
 
 fn is_superseded(status: &NodeStatus, node: NodeId, incarnation: u64) -> bool {
-    let member = status.member(node.0);
+    let member = status.member(node);
     member.is_some_and(|member| member.incarnation > incarnation && member.started == Some(true))
 }
 
 fn report_start(status: &NodeStatus, node: NodeId, incarnation: u64) -> StartReport {
-    match status.member(node.0).map(|member| member.incarnation) {
+    match status.member(node).map(|member| member.incarnation) {
         _ if is_superseded(status, node, incarnation.saturating_sub(1)) => StartReport::Started,
         _ if status.members.is_empty() || status.is_joining() => StartReport::Uninformed,
         Some(known) if known >= incarnation && status.is_current() && status.healthy => StartReport::NotStarted,

@@ -186,9 +186,9 @@ impl ClusterLogs {
     fn connected_replicas(&self, log: &LogView, status: &NodeStatus) -> Vec<PeerAddress> {
         let members = log.newest().map_or(&[][..], Configuration::members);
         // A node that has left the cluster may still serve the keyspace.
-        let is_connected = |member: &&Member| status.member(member.node.0).is_none_or(|known| known.connected);
+        let is_connected = |member: &&Member| status.member(member.node).is_none_or(|known| known.connected);
         let mut connected = Vec::from_iter(members.iter().filter(is_connected));
-        connected.sort_by_key(|member| (status.member(member.node.0).is_none(), !member.role.votes()));
+        connected.sort_by_key(|member| (status.member(member.node).is_none(), !member.role.votes()));
         self.caller.peers(connected)
     }
 }
@@ -263,7 +263,7 @@ async fn poll_voters(requests: &RequestHandle, query_timeout: Option<Duration>) 
     let status = requests.status();
     let mut log = LogView {
         configurations: status.active_configurations(),
-        leader: status.leader.map(NodeId),
+        leader: status.leader,
         goal: status.goal.as_ref().map(|goal| goal_record(goal, &status.home)),
         home: status.home.clone(),
         ..LogView::default()
@@ -280,7 +280,7 @@ async fn poll_voters(requests: &RequestHandle, query_timeout: Option<Duration>) 
 fn goal_record(status: &GoalStatus, home: &str) -> GoalRecord {
     let mut record = GoalRecord::new(status.survive, status.adapt);
     record.report.derived_for = status.in_force.then(|| (status.survive, home.to_owned()));
-    record.report.lost = status.lost.iter().copied().map(NodeId).collect();
+    record.report.lost.clone_from(&status.lost);
     record.report.problem.clone_from(&status.problem);
     record
 }

@@ -13,7 +13,7 @@ use super::capacity::commits_on_reserve;
 impl NodeStatus {
     /// Returns why a change has to wait for this member, and what to do about it.
     #[must_use]
-    pub fn wait_advice(&self, node: u64) -> String {
+    pub fn wait_advice(&self, node: NodeId) -> String {
         let Some(member) = self.member(node) else {
             return format!("Add node {node} as a learner first");
         };
@@ -38,7 +38,7 @@ impl NodeStatus {
 
     /// Returns the reason why this member does not vote although it is connected.
     #[must_use]
-    pub fn abstention(&self, node: u64) -> Option<Abstention> {
+    pub fn abstention(&self, node: NodeId) -> Option<Abstention> {
         // Older builds report only their own disk.
         let full = (node == self.node && !self.disk.enough).then_some(Abstention::DiskFull);
         self.abstaining.get(&node).copied().or(full)
@@ -46,7 +46,7 @@ impl NodeStatus {
 
     /// Returns whether this member is connected and would vote if its role allows it.
     #[must_use]
-    pub fn votes(&self, node: u64) -> bool {
+    pub fn votes(&self, node: NodeId) -> bool {
         let connected = node == self.node || self.member(node).is_some_and(|member| member.connected);
         connected && self.abstention(node).is_none()
     }
@@ -59,7 +59,7 @@ impl NodeStatus {
 
     /// Returns whether this member's disk is full, and it would vote on its reserve.
     #[must_use]
-    pub fn can_use_reserve(&self, node: u64) -> bool {
+    pub fn can_use_reserve(&self, node: NodeId) -> bool {
         self.abstention(node) == Some(Abstention::DiskFull)
             && self.member(node).is_some_and(|member| member.can_use_reserve)
     }
@@ -67,7 +67,7 @@ impl NodeStatus {
     /// Returns whether the leader gets enough votes only because full nodes use their disk reserves.
     #[must_use]
     pub fn commits_only_deletions(&self) -> bool {
-        let votes = |NodeId(node)| self.votes(node) || self.can_use_reserve(node);
+        let votes = |node| self.votes(node) || self.can_use_reserve(node);
         let needs_votes = self.has_healthy_leader() && self.short_of_votes && !self.stalled;
         needs_votes
             && commits_on_reserve(self)

@@ -103,8 +103,8 @@ pub fn commits_on_reserve(status: &NodeStatus) -> bool {
 #[must_use]
 pub fn needs_reserve(status: &NodeStatus) -> bool {
     let mut disks = full_disks(status);
-    disks.voting.remove(&NodeId(status.node));
-    disks.full.insert(NodeId(status.node));
+    disks.voting.remove(&status.node);
+    disks.full.insert(status.node);
     disks.needs_reserve()
 }
 
@@ -116,11 +116,11 @@ pub(crate) fn full_disks(status: &NodeStatus) -> FullDisks {
             .flat_map(|known| known.members())
             .map(|member| member.node)
     };
-    let abstains = |node: &NodeId, reason| status.abstention(node.0) == Some(reason);
+    let abstains = |node: &NodeId, reason| status.abstention(*node) == Some(reason);
     // A node that has just started votes as soon as a peer has confirmed that its disk is not outdated.
-    let votes = |node: &NodeId| status.votes(node.0) || abstains(node, Abstention::Untrusted);
+    let votes = |node: &NodeId| status.votes(*node) || abstains(node, Abstention::Untrusted);
     FullDisks {
-        leader: status.leader.map(NodeId),
+        leader: status.leader,
         voting: nodes().filter(votes).collect(),
         full: nodes().filter(|node| abstains(node, Abstention::DiskFull)).collect(),
         configurations,

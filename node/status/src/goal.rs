@@ -3,6 +3,7 @@
 use std::fmt;
 
 use control::system_chooser::ChooserGoal;
+use quorum::NodeId;
 use quorum::goal::{SurvivalGoal, Survive};
 use quorum::latency::RoundTrips;
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,7 @@ pub struct GoalStatus {
     pub in_force: bool,
     /// The numbers of the nodes that count as lost. Always empty without `adapt`.
     #[serde(default)]
-    pub lost: Vec<u64>,
+    pub lost: Vec<NodeId>,
     /// The reason why the leader cannot derive a quorum system, if it cannot.
     #[serde(default)]
     pub problem: Option<String>,
@@ -109,8 +110,8 @@ impl NodeStatus {
 
     /// Returns the names of these members, separated by commas.
     #[must_use]
-    pub fn names_of(&self, nodes: &[u64]) -> String {
-        let name = |node: &u64| {
+    pub fn names_of(&self, nodes: &[NodeId]) -> String {
+        let name = |node: &NodeId| {
             self.member(*node)
                 .map_or_else(|| node.to_string(), |it| it.name.clone())
         };
@@ -121,7 +122,7 @@ impl NodeStatus {
     pub fn record_round_trips(&self, round_trips: &mut RoundTrips) {
         let proposals = self.configurations.iter().map(|known| &known.configuration);
         let known: Vec<_> = proposals.flat_map(|proposal| &proposal.members).collect();
-        let find = |node| known.iter().rev().find(|member| member.node.0 == node);
+        let find = |node| known.iter().rev().find(|member| member.node == node);
         let Some(from) = find(self.node) else { return };
         for measured in &self.members {
             if let (Some(to), Some(millis)) = (find(measured.node), measured.round_trip_ms) {

@@ -44,6 +44,8 @@ impl InitialSync {
 
 #[cfg(test)]
 mod tests {
+    use quorum::NodeId;
+
     use super::*;
 
     /// Returns whether the replica waits after each step: a second, a leader, and the chosen and applied slots.
@@ -52,7 +54,7 @@ mod tests {
         steps.map(|(second, leader, known_chosen, applied)| {
             let mut current = NodeStatus {
                 recovered: true,
-                leader,
+                leader: leader.map(NodeId),
                 known_chosen,
                 applied,
                 ..NodeStatus::default()

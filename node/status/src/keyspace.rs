@@ -1,6 +1,7 @@
 //! One entry of `/v1/keyspaces`.
 
 use control::controller::Blocker;
+use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::{GoalStatus, MigrationStatus, NodeStatus};
@@ -21,7 +22,7 @@ pub struct KeyspaceStatus {
     /// The region of the leader, if this node knows one.
     pub led_from: Option<String>,
     /// The number of the leader, if this node knows one.
-    pub leader: Option<u64>,
+    pub leader: Option<NodeId>,
     /// Whether the leader is unable to commit, because it has no phase 2 quorum.
     #[serde(default)]
     pub leader_lacks_quorum: bool,
@@ -92,7 +93,7 @@ pub struct KeyspaceStatus {
     /// The members that the pending changes may have to wait for: learners that must catch up, and voters with a new
     /// disk.
     #[serde(default)]
-    pub awaited: Vec<u64>,
+    pub awaited: Vec<NodeId>,
     /// The names of the keyspace's members that have left the cluster.
     #[serde(default)]
     pub leaving: Vec<String>,

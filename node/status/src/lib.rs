@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 
 use control::comparison::ComparisonStatus;
 use control::controller::Blocker;
-use quorum::{Configuration, Member, Proposal};
+use quorum::{Configuration, Member, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 
 pub use abstention::{members_where, short_of_votes};
@@ -61,7 +61,7 @@ pub struct NodeStatus {
     /// The cluster's ID, as in every etcd response header.
     pub cluster_id: u64,
     /// This node's number.
-    pub node: u64,
+    pub node: NodeId,
     /// This node's name.
     pub name: String,
     /// This node's region.
@@ -76,7 +76,7 @@ pub struct NodeStatus {
     #[serde(default)]
     pub reluctance: u32,
     /// The number of the leader, if this node knows one.
-    pub leader: Option<u64>,
+    pub leader: Option<NodeId>,
     /// A ballot, formatted as `round.leader`. It is the leader's ballot, or if there is no leader, the ballot that this
     /// node has promised.
     pub ballot: String,
@@ -89,7 +89,7 @@ pub struct NodeStatus {
     pub is_newest_open: bool,
     /// The members that are connected but do not vote, as a map from node number to reason. It may include this node.
     #[serde(default)]
-    pub abstaining: BTreeMap<u64, Abstention>,
+    pub abstaining: BTreeMap<NodeId, Abstention>,
     /// Whether a commit quorum needs members that do not vote, or the log is `stalled`. The leader may still be
     /// `healthy`, because those members answer its heartbeats.
     #[serde(default)]
@@ -155,7 +155,7 @@ pub struct NodeStatus {
     pub recovery: Option<RecoveryStatus>,
     /// The disks that this recovery has excluded, each with its incarnation in `default`. All logs have them.
     #[serde(skip)]
-    pub excluded_disks: BTreeMap<quorum::NodeId, quorum::Incarnation>,
+    pub excluded_disks: BTreeMap<NodeId, quorum::Incarnation>,
     /// The configurations that are not retired, oldest first: one, or two during a change.
     #[serde(default)]
     pub configurations: Vec<ConfigurationStatus>,
@@ -217,7 +217,7 @@ pub struct NodeStatus {
     pub own_client_ca: bool,
     /// The node to which this node is transferring leadership.
     #[serde(default)]
-    pub handing_over: Option<u64>,
+    pub handing_over: Option<NodeId>,
     /// Whether the node is being drained.
     #[serde(default)]
     pub draining: bool,
@@ -303,7 +303,7 @@ impl Role {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MemberStatus {
     /// The member's number.
-    pub node: u64,
+    pub node: NodeId,
     /// The member's name.
     pub name: String,
     /// The member's region.
@@ -385,7 +385,7 @@ pub struct ConfigurationStatus {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SnapshotTransferStatus {
     /// The number of the node that sends the snapshot.
-    pub from: u64,
+    pub from: NodeId,
     /// The applied slot of the snapshot.
     pub slot: u64,
     /// The bytes of rows received and verified so far.
@@ -473,7 +473,7 @@ impl NodeStatus {
 
     /// Returns whether this member has a maintenance permit.
     #[must_use]
-    pub fn is_in_maintenance(&self, node: u64) -> bool {
+    pub fn is_in_maintenance(&self, node: NodeId) -> bool {
         self.member(node).is_some_and(|member| member.on_leave)
     }
 
@@ -486,7 +486,7 @@ impl NodeStatus {
 
     /// Returns the member with this number.
     #[must_use]
-    pub fn member(&self, node: u64) -> Option<&MemberStatus> {
+    pub fn member(&self, node: NodeId) -> Option<&MemberStatus> {
         self.members.iter().find(|member| member.node == node)
     }
 
@@ -504,7 +504,7 @@ impl NodeStatus {
 
     /// At the leader: returns the number of chosen slots that a member lacks, or `None` if it would not vote.
     #[must_use]
-    pub fn lag_of(&self, node: u64) -> Option<u64> {
+    pub fn lag_of(&self, node: NodeId) -> Option<u64> {
         if node == self.node {
             return Some(0);
         }

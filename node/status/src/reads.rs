@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use paxos::ReadLeaseDenial;
+use quorum::NodeId;
 use quorum::local_reads::{DEFAULT_MAX_ROUND_TRIP, LocalReadModel, max_visibility_delay};
 use serde::{Deserialize, Serialize};
 
@@ -28,7 +29,7 @@ pub struct ReadsStatus {
     pub borrowed_ms: Option<u64>,
     /// At the leader: the members that have no read lease and so read through the leader, as a map from node number to
     /// reason.
-    pub asking: BTreeMap<u64, NoReadLeaseReason>,
+    pub asking: BTreeMap<NodeId, NoReadLeaseReason>,
 }
 
 /// The reason why a node reads through the leader although local reads are enabled.

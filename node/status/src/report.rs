@@ -12,11 +12,7 @@ impl NodeStatus {
     #[must_use]
     pub fn connected_nodes(&self) -> BTreeSet<NodeId> {
         let connected = self.members.iter().filter(|member| member.connected);
-        connected
-            .map(|member| member.node)
-            .chain([self.node])
-            .map(NodeId)
-            .collect()
+        connected.map(|member| member.node).chain([self.node]).collect()
     }
 
     /// Returns the replica's report, or `None` if it is starting, far behind or removed. `cluster` is this node's status
@@ -28,7 +24,7 @@ impl NodeStatus {
             return None;
         }
         let mut connected = cluster.connected_nodes();
-        connected.retain(|node| self.member(node.0).is_none());
+        connected.retain(|node| self.member(*node).is_none());
         connected.extend(self.connected_nodes());
         Some(self.report_with(connected))
     }
@@ -45,7 +41,7 @@ impl NodeStatus {
         let reserves = self.members.iter().filter(|member| member.can_use_reserve);
         let abstaining = connected
             .iter()
-            .filter_map(|node| Some((*node, self.abstention(node.0)?)));
+            .filter_map(|node| Some((*node, self.abstention(*node)?)));
         let rejections = [
             // During a migration, etcd serves the clients, and the log commits their writes.
             (self.restoring && self.take_over.is_none(), Reason::Restoring),
@@ -61,8 +57,8 @@ impl NodeStatus {
                 .collect(),
             abstaining: abstaining.collect(),
             connected,
-            usable_reserves: reserves.map(|member| NodeId(member.node)).collect(),
-            leader: self.leader.filter(|_| commits).map(NodeId),
+            usable_reserves: reserves.map(|member| member.node).collect(),
+            leader: self.leader.filter(|_| commits),
             leader_fault: (self.leader.is_some() && !commits).then_some(fault),
             has_quota: self.quota_bytes() > 0,
             rejects: rejections
@@ -70,7 +66,7 @@ impl NodeStatus {
                 .find_map(|(holds, reason)| holds.then_some(reason)),
             is_sealed: self.sealed,
             survive: self.goal.as_ref().map(|goal| goal.survive),
-            consistency: Some(Consistency::of(NodeId(self.node), &self.comparison)),
+            consistency: Some(Consistency::of(self.node, &self.comparison)),
         }
     }
 }

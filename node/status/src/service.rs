@@ -139,6 +139,8 @@ impl NodeStatus {
 mod tests {
     use std::time::Instant;
 
+    use quorum::NodeId;
+
     use super::*;
     use crate::MemberStatus;
 
@@ -151,13 +153,13 @@ mod tests {
             (6, false, false, Some(OutOfService::DiskHangs)),
         ] {
             let peer = MemberStatus {
-                node: 2,
+                node: NodeId(2),
                 connected: true,
                 draining,
                 ..MemberStatus::default()
             };
             let status = NodeStatus {
-                leader: Some(2),
+                leader: Some(NodeId(2)),
                 healthy: true,
                 short_of_votes,
                 members: vec![peer],

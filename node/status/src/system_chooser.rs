@@ -2,7 +2,6 @@
 
 use control::system_chooser::ChooserGoal;
 pub use control::system_chooser::{MemberFitError, SystemChooser};
-use quorum::NodeId;
 
 use super::{GoalStatus, NodeStatus};
 
@@ -11,7 +10,7 @@ impl From<&GoalStatus> for ChooserGoal {
         ChooserGoal {
             survive: status.survive,
             adapt: status.adapt,
-            lost: status.lost.iter().copied().map(NodeId).collect(),
+            lost: status.lost.clone(),
         }
     }
 }

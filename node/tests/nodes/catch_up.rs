@@ -148,7 +148,7 @@ async fn snapshot_transfer_survives_kills_of_receiver_and_sender() {
     // Kill the sender during the transfer. Another node then serves a snapshot.
     let copy = await_transfer_in_progress(&cluster, learner).await;
     println!("its source is killed: {copy:?}");
-    let server = copy.from as usize - 1;
+    let server = copy.from.0 as usize - 1;
     let page = cluster.members[learner]
         .get("/readyz")
         .await
@@ -158,7 +158,7 @@ async fn snapshot_transfer_survives_kills_of_receiver_and_sender() {
     let next = eventually!(cluster, "another member serves", {
         let status = cluster.members[learner].status().await;
         let copy = status.and_then(|status| status.catching_up);
-        copy.filter(|next| next.from != server as u64 + 1)
+        copy.filter(|next| next.from.0 != server as u64 + 1)
     });
     println!("member {} serves", next.from);
     cluster.members[server].start(false);

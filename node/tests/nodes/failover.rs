@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorum::NodeId;
 use tokio::net::UdpSocket;
 
 use crate::support::writer::Writers;
@@ -92,7 +93,7 @@ async fn a_leader_with_a_slow_disk_transfers_leadership_and_becomes_reluctant() 
     cluster.until("the slow leader gives way", has_transferred).await;
     let leader = cluster.leader().await;
     assert_ne!(leader, 0);
-    let is_known_as_slow = |status: &status::NodeStatus| status.member(1).is_some_and(|member| member.slow);
+    let is_known_as_slow = |status: &status::NodeStatus| status.member(NodeId(1)).is_some_and(|member| member.slow);
     cluster.await_status(leader, "node 1 is slow", is_known_as_slow).await;
     let is_reluctant = |status: &status::NodeStatus| status.reluctance > 0;
     cluster.await_status(0, "node 1 is reluctant", is_reluctant).await;

@@ -3,6 +3,7 @@
 
 use proto::etcdserverpb::MemberAddRequest;
 use proto::etcdserverpb::cluster_client::ClusterClient;
+use quorum::NodeId;
 use tonic::Code;
 
 use crate::support::Cluster;
@@ -21,7 +22,7 @@ async fn assert_rejected(cluster: &Cluster, arguments: &[&str], advice: &str) {
 
 async fn incarnation(cluster: &Cluster) -> u64 {
     let status = cluster.members[0].status().await.expect("it runs");
-    status.member(2).expect("it is a member").incarnation
+    status.member(NodeId(2)).expect("it is a member").incarnation
 }
 
 /// Starts n2 with its join document and waits until it has caught up.

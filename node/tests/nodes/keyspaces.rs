@@ -288,7 +288,7 @@ async fn members_of_a_keyspace_follow_those_of_the_cluster() {
         let members: Vec<(u64, bool)> = status
             .members
             .iter()
-            .map(|member| (member.node, member.voter))
+            .map(|member| (member.node.0, member.voter))
             .collect();
         let following = keyspace_status(&cluster, "orders").await.following;
         let is_done = members == [(2, true), (3, true), (4, true)] && following.is_none();

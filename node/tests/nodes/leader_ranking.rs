@@ -21,7 +21,7 @@ async fn a_drained_node_in_the_home_region_ranks_behind_all_others() {
         };
         let follows_preferred_leader = async || {
             let drained = status(0).await?;
-            let leader = status(usize::try_from(drained.leader?).ok()? - 1).await?;
+            let leader = status(usize::try_from(drained.leader?.0).ok()? - 1).await?;
             (leader.node != drained.node && leader.reluctance < drained.reluctance).then_some(())
         };
         cluster

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use proto::etcdserverpb::RangeRequest;
+use quorum::NodeId;
 use tokio::task::JoinHandle;
 
 use crate::etcd_semantics::auth_enabled::enable_auth;
@@ -299,7 +300,7 @@ async fn move_leader_takes_the_same_endpoints_as_other_commands() {
         let output = command.envs(variables.iter().copied()).output().expect("it runs");
         let text = output_text(&output);
         assert!(text.contains(&format!("to node {to}")), "{flags} {variables:?}: {text}");
-        let knows_leader = async || (member.status().await?.leader == Some(to as u64)).then_some(());
+        let knows_leader = async || (member.status().await?.leader == Some(NodeId(to as u64))).then_some(());
         cluster.until("the first node knows the new leader", knows_leader).await;
     };
     let variable = ("SYNOD_ENDPOINTS", admin.as_str());

@@ -4,6 +4,7 @@
 use std::process::Output;
 use std::time::{Duration, Instant};
 
+use quorum::NodeId;
 use tokio::task::JoinSet;
 
 use crate::support::admin::{move_leader, run_failing, run_ok, run_until, synod};
@@ -50,7 +51,7 @@ async fn check_cli_decides_in_mixed_version_cluster(cluster: &mut Cluster) {
     let has_noticed = async || {
         let page = cluster.members[3].get("/keyspaces/orders/v1/status").await?;
         let status: status::NodeStatus = serde_json::from_str(&page).ok()?;
-        (status.votes(4) && !status.votes(5)).then_some(())
+        (status.votes(NodeId(4)) && !status.votes(NodeId(5))).then_some(())
     };
     cluster.until("n4 votes, and has lost n5", has_noticed).await;
     let text = stderr_text(&drain(&cluster.members[3], "3s")());
@@ -200,7 +201,7 @@ async fn a_drain_with_an_unusable_token_waits_while_a_quorum_needs_the_node() {
     cluster.members[2].stop();
     let leader = cluster.leader_among(&[0, 1]).await;
     cluster
-        .await_status(leader, "n3 is down", |status| !status.votes(3))
+        .await_status(leader, "n3 is down", |status| !status.votes(NodeId(3)))
         .await;
     let endpoint = format!("--endpoints=127.0.0.1:{}", cluster.members[leader].http);
     for token in ["--token-file=wrong", "--token-file=missing"] {

@@ -51,7 +51,7 @@ async fn advance_beyond(cluster: &Cluster, writers: &Writers, index: usize, chos
             let status = member.status().await;
             let members = status.into_iter().flat_map(|status| status.members);
             let kept = members
-                .filter(|member| member.node == node)
+                .filter(|member| member.node.0 == node)
                 .filter_map(|member| member.kept);
             if kept.max() > Some(chosen) {
                 heard.get_or_insert_with(Instant::now);

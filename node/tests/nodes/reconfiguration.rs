@@ -10,7 +10,7 @@ use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, MemberAddRequest, MemberPromoteRequest, RangeRequest,
 };
-use quorum::{Proposal, Role};
+use quorum::{NodeId, Proposal, Role};
 use relay::rtt::RttTable;
 use status::NodeStatus;
 use tokio::sync::mpsc;
@@ -448,7 +448,7 @@ async fn newest(cluster: &Cluster) -> Proposal {
         // For a moment, nodes may still report the killed leader.
         let leader = &cluster.members[cluster.leader().await];
         if let Some(status) = leader.status().await
-            && status.leader == Some(leader.node)
+            && status.leader == Some(NodeId(leader.node))
         {
             return status.newest().expect("it has one").configuration.clone();
         }

@@ -1,5 +1,7 @@
 //! A node that its peers reject is described as that, in its own messages and in `synod status`.
 
+use quorum::NodeId;
+
 use crate::support::Cluster;
 use crate::support::admin::{run_ok, run_until};
 
@@ -42,7 +44,7 @@ async fn a_certificate_from_another_ca_is_named_until_it_is_corrected() {
     let is_cleared = async || {
         let status = cluster.members[0].status().await?;
         status
-            .member(3)
+            .member(NodeId(3))
             .filter(|member| member.connected && member.rejection.is_none())
             .map(drop)
     };

@@ -5,6 +5,7 @@ mod identities;
 mod keyspaces;
 mod revocation;
 
+use quorum::NodeId;
 use status::NodeStatus;
 
 use crate::support::admin::{issue_certificate, run_ok, run_until};
@@ -69,9 +70,9 @@ async fn await_voter(cluster: &Cluster, node: u64, incarnation: u64) {
         eventually(cluster, &format!("node {node} votes in {prefix}/"), async || {
             let status = status_in(&cluster.members[node as usize - 1], prefix).await;
             let is_voter = status
-                .member(node)
+                .member(NodeId(node))
                 .is_some_and(|me| me.voter && me.incarnation >= incarnation);
-            is_voter && status.votes(node) && status.can_commit() && !status.is_changing()
+            is_voter && status.votes(NodeId(node)) && status.can_commit() && !status.is_changing()
         })
         .await;
     }

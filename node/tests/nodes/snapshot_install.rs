@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use prost::Message;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::mvccpb::Event;
+use quorum::NodeId;
 use rustix::process::Signal;
 use status::NodeStatus;
 use tokio::io::copy_bidirectional;
@@ -103,7 +104,7 @@ async fn clients_keep_their_connection_and_their_watches_while_a_peers_state_is_
     let seen = loop {
         let status = cluster.members[leader].status().await.expect("it answers");
         let node = cluster.members[late].node;
-        if status.member(node).is_some_and(|member| !member.connected) {
+        if status.member(NodeId(node)).is_some_and(|member| !member.connected) {
             // From now on, messages to the paused node are not queued.
             break status.chosen;
         }

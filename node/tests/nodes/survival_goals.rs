@@ -2,6 +2,7 @@
 
 use proto::etcdserverpb::MemberRemoveRequest;
 use proto::etcdserverpb::cluster_client::ClusterClient;
+use quorum::NodeId;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, QuorumSystem as _};
 use serde_json::{Value, json};
@@ -122,7 +123,7 @@ async fn with_adapting_writes_survive_the_loss_of_a_region_and_then_of_the_leade
     let is_adapted = |status: &NodeStatus| {
         let goal = status.goal.as_ref();
         let change = goal
-            .filter(|goal| goal.lost == [3, 4])
+            .filter(|goal| goal.lost == [NodeId(3), NodeId(4)])
             .and_then(|goal| goal.last_change.as_ref());
         change.is_some_and(|change| change.reason == "nodes_lost" && change.epoch == status.epoch)
     };

@@ -27,7 +27,7 @@ async fn await_versions(cluster: &Cluster, index: usize, versions: &dyn Fn(usize
         let talked: Vec<_> = status
             .iter()
             .flat_map(|status| &status.members)
-            .filter(|member| member.node != cluster.members[index].node)
+            .filter(|member| member.node.0 != cluster.members[index].node)
             .map(|member| member.wire_version)
             .collect();
         let expected: Vec<_> = (0..NODES)

@@ -160,7 +160,7 @@ impl Cluster {
 
     /// Returns the status of a listed keyspace from its leader, if that node still leads and is healthy.
     pub(crate) async fn leader_status(&self, keyspace: &KeyspaceStatus) -> Option<NodeStatus> {
-        let port = self.process(NodeId(keyspace.leader?)).member.http;
+        let port = self.process(keyspace.leader?).member.http;
         let request = Request::get(format!("/keyspaces/{}/v1/status", keyspace.name));
         let status: NodeStatus = request_json(port, request, String::new(), LISTING_TIMEOUT).await?;
         (status.role == Role::Leader && status.healthy).then_some(status)
@@ -177,7 +177,7 @@ impl Cluster {
     /// Returns the keyspaces as the leader of `default` lists them, `default` first. Returns an empty list if there is
     /// no leader.
     pub(crate) async fn keyspaces(&self) -> Vec<KeyspaceStatus> {
-        let Some(node) = leader(&self.statuses().await).map(|leader| NodeId(leader.node)) else {
+        let Some(node) = leader(&self.statuses().await).map(|leader| leader.node) else {
             return Vec::new();
         };
         self.keyspaces_at(node).await.unwrap_or_default()

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorum::NodeId;
 use status::NodeStatus;
 use tokio::sync::watch;
 
@@ -20,7 +21,7 @@ pub(crate) const EQUAL_STATES: &str = "nodes with the same applied slots have th
 
 /// For each slot, the digest of the state after that slot, and the node that first reported the digest.
 #[derive(Default)]
-pub(crate) struct StateDigests(BTreeMap<u64, (String, u64)>);
+pub(crate) struct StateDigests(BTreeMap<u64, (String, NodeId)>);
 
 impl StateDigests {
     /// Records a node's digest, and checks it against the reports of other nodes.
@@ -73,7 +74,7 @@ mod tests {
         let mut digests = StateDigests::default();
         let mut says = |node, digest_slot, digest: &str| {
             digests.add(&NodeStatus {
-                node,
+                node: NodeId(node),
                 digest_slot,
                 digest: digest.to_owned(),
                 recovered: true,

@@ -251,8 +251,8 @@ async fn compare(context: &FaultContext) -> Option<(i64, Vec<(String, StoredEntr
         {
             let mut contents = Vec::new();
             for status in &statuses {
-                let port = cluster.port(NodeId(status.node));
-                if let Some(mut link) = Connection::open(status.node, port).await
+                let port = cluster.port(status.node);
+                if let Some(mut link) = Connection::open(status.node.0, port).await
                     && let Ok(content) = link.read_all().await
                 {
                     contents.push((status.node, content));

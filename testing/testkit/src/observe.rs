@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use quorum::NodeId;
 use status::{NodeStatus, Role};
 
 use crate::{Cluster, Member, TIMEOUT};
@@ -56,7 +57,7 @@ impl Cluster {
         // A removed node may still run.
         let members = statuses
             .iter()
-            .map(|(index, status)| (self.members[*index].node, status));
+            .map(|(index, status)| (NodeId(self.members[*index].node), status));
         let members: Vec<_> = members.filter(|(node, _)| leader.member(*node).is_some()).collect();
         let follows = |status: &NodeStatus| {
             let is_connected = |node| status.member(node).is_none_or(|member| member.connected);

@@ -261,6 +261,7 @@ fn caught_up(status: &NodeStatus, ready_lag: u64) -> Result<(), ProbeError> {
 mod tests {
     use std::time::Instant;
 
+    use quorum::NodeId;
     use status::{MemberStatus, SnapshotTransferStatus};
 
     use super::*;
@@ -304,12 +305,12 @@ mod tests {
         };
         assert!(ready_checks(&full, 95, None)[2].1.is_ok(), "it is the last node");
         let peer = MemberStatus {
-            node: 2,
+            node: NodeId(2),
             connected: true,
             ..MemberStatus::default()
         };
         let left_behind = NodeStatus {
-            leader: Some(2),
+            leader: Some(NodeId(2)),
             healthy: true,
             members: vec![peer],
             ..full

@@ -1,7 +1,7 @@
 //! Determines the client URLs in a member list. A member's configured URL is used if there is one. Otherwise, a URL is
 //! derived from the way the calling client reached this node.
 
-use quorum::{Configuration, NodeId, Proposal};
+use quorum::{Configuration, Proposal};
 use status::NodeStatus;
 use tonic::Request;
 
@@ -122,7 +122,7 @@ impl Api {
             None => &known.client_url,
         };
         match given {
-            "" => route.url(configuration.member(NodeId(status.node)), known),
+            "" => route.url(configuration.member(status.node), known),
             given => Some(given.to_owned()),
         }
     }
@@ -130,7 +130,7 @@ impl Api {
 
 #[cfg(test)]
 mod tests {
-    use quorum::{Incarnation, Role};
+    use quorum::{Incarnation, NodeId, Role};
 
     use super::*;
 

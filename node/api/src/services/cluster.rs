@@ -107,7 +107,7 @@ impl Cluster for Api {
             Err(error) => return Err(error.clone()),
         };
         let is_retired = |status: &NodeStatus| {
-            let is_this_node = status.node == request.id && status.may_stop.is_some();
+            let is_this_node = status.node.0 == request.id && status.may_stop.is_some();
             is_this_node || is_complete(epoch, &status.active_configurations())
         };
         tokio::time::timeout_at(deadline, self.inner.requests.wait_for_status(is_retired))
@@ -344,7 +344,7 @@ fn change_error(failure: RequestError, kind: ChangeKind, status: &NodeStatus) ->
     // Clients retry when they get one of etcd's errors. Retrying is pointless if the cause is permanent, so such causes
     // get Synod's own error text.
     let is_permanent = |node: NodeId| {
-        let reason = status.abstention(node.0);
+        let reason = status.abstention(node);
         matches!(
             reason,
             Some(Abstention::DiskFull | Abstention::DiskHangs | Abstention::Replaced)
@@ -355,12 +355,10 @@ fn change_error(failure: RequestError, kind: ChangeKind, status: &NodeStatus) ->
         .iter()
         .all(|member| !member.voter || status.votes(member.node));
     match failure {
-        RequestError::MemberNotReady(node) if status.member(node.0).is_none() && all_vote => {
-            Status::failed_precondition(
-                "synod: every write would wait for the new voter, which has not started. Add it with --learner, write its join document \
+        RequestError::MemberNotReady(node) if status.member(node).is_none() && all_vote => Status::failed_precondition(
+            "synod: every write would wait for the new voter, which has not started. Add it with --learner, write its join document \
              (synod member join NAME), start it, and then promote it",
-            )
-        }
+        ),
         RequestError::MemberNotReady(node) if is_permanent(node) => Status::failed_precondition(own),
         RequestError::MemberNotReady(_) => unready_error(kind),
         RequestError::Refused(RejectionReason::Change(objection)) => match objection {
@@ -385,7 +383,7 @@ fn has_started(member: &quorum::Member, status: &NodeStatus) -> bool {
     let heard = |seen: &MemberStatus| seen.connected || (seen.round_trip_ms.is_some() && seen.started != Some(false));
     member.role != Role::Learner
         || status.genesis.as_ref().is_some_and(is_initial)
-        || status.member(member.node.0).is_some_and(heard)
+        || status.member(member.node).is_some_and(heard)
 }
 
 fn find_member(proposal: &mut Proposal, id: u64) -> Result<&mut quorum::Member, Status> {
@@ -489,7 +487,7 @@ mod tests {
             .expect("a region");
         let mut status = NodeStatus {
             members: vec![MemberStatus {
-                node: 4,
+                node: NodeId(4),
                 ..MemberStatus::default()
             }],
             ..NodeStatus::default()

@@ -56,7 +56,7 @@ impl Maintenance for Api {
             header: Some(self.header(self.inner.store.revision())),
             version: self.etcd_version.to_string(),
             db_size: signed(status.store_bytes),
-            leader: status.leader.unwrap_or(0),
+            leader: status.leader.map_or(0, |leader| leader.0),
             raft_index: status.chosen,
             raft_term: status.ballot_round,
             raft_applied_index: status.applied,
@@ -224,7 +224,7 @@ impl Api {
         let status = Api::status(self);
         let mut alarms = self.inner.store.alarms().0.clone();
         if !status.disk.enough {
-            alarms.insert((Alarm::NoSpace, status.node));
+            alarms.insert((Alarm::NoSpace, status.node.0));
         }
         let wanted = |alarm: &Alarm| to_alarm(kind).is_none_or(|kind| kind == *alarm);
         let wanted = alarms.into_iter().filter(|(alarm, _)| wanted(alarm));

@@ -6,6 +6,7 @@ use engine::metrics::ClientOperation;
 use engine::requests::RequestError;
 use engine::slow_requests::RequestStage;
 use engine::throttle::RequestCost;
+use quorum::NodeId;
 use storage::machine::auth::AuthChange;
 use storage::machine::reply::{CommandResult, Reply};
 use storage::machine::{
@@ -85,7 +86,7 @@ impl Api {
         let mut timer = self.timer(P::METHOD, payload.len());
         let turn = self.throttle(RequestCost::Write(payload.len()), timeout).await?;
         timer.enter(RequestStage::Consensus);
-        let forwarded = self.status().leader != Some(self.inner.identity.member);
+        let forwarded = self.status().leader != Some(NodeId(self.inner.identity.member));
         let guard = self.inner.metrics.start_proposal(operation, forwarded);
         let answer = self
             .inner

@@ -153,6 +153,7 @@ impl Api {
 #[cfg(test)]
 mod tests {
     use paxos::UnknownOutcome;
+    use quorum::NodeId;
     use status::{Abstention, DiskStatus, MemberStatus};
 
     use super::*;
@@ -161,13 +162,13 @@ mod tests {
     /// Returns the status of node 1, which follows node 2.
     fn follower() -> NodeStatus {
         let member = |node| MemberStatus {
-            node,
+            node: NodeId(node),
             connected: true,
             ..MemberStatus::default()
         };
         NodeStatus {
-            node: 1,
-            leader: Some(2),
+            node: NodeId(1),
+            leader: Some(NodeId(2)),
             healthy: true,
             members: vec![member(1), member(2)],
             ..NodeStatus::default()
@@ -209,7 +210,7 @@ mod tests {
             assert_eq!(find_reasons(&status), [None, None], "the peer accepts no clients");
 
             status.members[1].draining = false;
-            status.abstaining.insert(2, Abstention::DiskFull);
+            status.abstaining.insert(NodeId(2), Abstention::DiskFull);
             assert_eq!(find_reasons(&status), [None, None], "the peer is full");
         }
     }
@@ -217,7 +218,7 @@ mod tests {
     #[test]
     fn a_lagging_leader_lets_its_calls_wait() {
         let leader = NodeStatus {
-            leader: Some(1),
+            leader: Some(NodeId(1)),
             known_chosen: 101,
             ..follower()
         };

@@ -22,7 +22,7 @@ impl LogSource {
         let Some(page) = request.page else {
             return RelayResponse::State(self.describe());
         };
-        if !self.is_member_inside(caller.0) || self.is_suspect() {
+        if !self.is_member_inside(caller) || self.is_suspect() {
             return RelayResponse::Unavailable;
         }
         let chunk = self.run_blocking(move |source| Ok(source.read_chunk(&id, page))).await;

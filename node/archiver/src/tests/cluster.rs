@@ -179,9 +179,9 @@ impl Replica for SimulatedReplica {
             },
             ballot: log.leader.to_string(),
             trimmed: log.trimmed[self.node],
-            node: self.node as u64,
+            node: node_id(self.node),
             members: Vec::from([0, 1].map(|node| MemberStatus {
-                node,
+                node: NodeId(node),
                 region: format!("region-{node}"),
                 wire_version: Some(u16::MAX),
                 ..MemberStatus::default()

@@ -87,6 +87,7 @@ fn is_current(status: &NodeStatus, earlier: &NodeStatus, elapsed: Duration) -> b
 
 #[cfg(test)]
 mod tests {
+    use quorum::NodeId;
     use status::BackupStatus;
 
     use super::*;
@@ -124,7 +125,7 @@ mod tests {
     #[test]
     fn a_leader_that_hangs_or_is_cut_off_confirms_nothing() {
         let status = |node, uptime_seconds, stale_ms| NodeStatus {
-            node,
+            node: NodeId(node),
             uptime_seconds,
             stale_ms,
             ..NodeStatus::default()

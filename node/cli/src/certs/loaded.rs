@@ -112,7 +112,7 @@ impl ClusterReport {
 
     fn ask_members(live: &ClusterStatus, timeout: Duration) -> ClusterReport {
         let nodes = live.newest().members().iter().map(|member| {
-            let is_member = |status: &NodeStatus| status.node == member.node.0 && !live.is_earlier_incarnation(status);
+            let is_member = |status: &NodeStatus| status.node == member.node && !live.is_earlier_incarnation(status);
             let loaded = match live.nodes.iter().find(|(_, status)| is_member(status)) {
                 Some((endpoint, _)) => fetch_json(endpoint, PATH, timeout),
                 None => Err(QueryError::NoResponse),

@@ -143,7 +143,7 @@ impl DemoCluster {
                 return None;
             }
         }
-        leader.map(NodeId)
+        leader
     }
 }
 

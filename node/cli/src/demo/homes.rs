@@ -116,7 +116,7 @@ async fn create(plan: &DemoPlan, name: &str, region: &str, request: &KeyspaceReq
                 there = true;
                 let shown = all.into_iter().find(|shown| shown.name == name);
                 let leader = shown.and_then(|shown| shown.leader);
-                let leader = plan.nodes.iter().find(|node| Some(node.node.0) == leader);
+                let leader = plan.nodes.iter().find(|node| Some(node.node) == leader);
                 if let Some(leader) = leader.filter(|leader| leader.region == region) {
                     return Ok(leader.clone());
                 }

@@ -31,7 +31,7 @@ pub(super) fn decide(departure: &DrainingNode<'_>, own: NodeStatus, kind: Permit
         let yields = kind == PermitKind::Taken && other.draining && other.node > me;
         !yields && !matches!(fetch(endpoint, "/readyz", PEER_TIMEOUT), Ok((200, _)))
     };
-    let away: BTreeSet<u64> = live.nodes[1..]
+    let away: BTreeSet<NodeId> = live.nodes[1..]
         .iter()
         .filter(is_away)
         .map(|(_, other)| other.node)
@@ -58,10 +58,10 @@ pub(super) fn decide(departure: &DrainingNode<'_>, own: NodeStatus, kind: Permit
         availabilities.push(LogAvailability {
             log: log.to_owned(),
             configurations: view.active_configurations(),
-            heard: view.can_commit().then(|| heard.map(NodeId).collect()),
+            heard: view.can_commit().then(|| heard.collect()),
         });
     }
-    Ok(match MaintenancePermits::default().check(NodeId(me), &availabilities) {
+    Ok(match MaintenancePermits::default().check(me, &availabilities) {
         Ok(()) => PermitDecision::Granted,
         Err(reason) => PermitDecision::Wait(reason.to_string()),
     })
@@ -69,7 +69,7 @@ pub(super) fn decide(departure: &DrainingNode<'_>, own: NodeStatus, kind: Permit
 
 /// Returns the members that vote. Either status may be outdated, so the one that makes the draining node more necessary
 /// counts: a node that does not vote may always stop (V2).
-fn voting_members(own: &NodeStatus, leader: &NodeStatus) -> impl Iterator<Item = u64> {
+fn voting_members(own: &NodeStatus, leader: &NodeStatus) -> impl Iterator<Item = NodeId> {
     let members = leader.members.iter().map(|member| member.node);
     members.filter(|node| {
         if *node == own.node {
@@ -95,12 +95,12 @@ mod tests {
 
     fn status(node: u64, disconnected: u64) -> NodeStatus {
         let member = |node| MemberStatus {
-            node,
+            node: NodeId(node),
             connected: node != disconnected,
             ..MemberStatus::default()
         };
         let mut status = NodeStatus {
-            node,
+            node: NodeId(node),
             members: (1..=3).map(member).collect(),
             ..NodeStatus::default()
         };
@@ -113,7 +113,7 @@ mod tests {
         for (own, leader) in [(3, 0), (0, 3), (3, 2)] {
             assert_eq!(
                 Vec::from_iter(voting_members(&status(2, own), &status(1, leader))),
-                [1, 2]
+                [NodeId(1), NodeId(2)]
             );
         }
     }

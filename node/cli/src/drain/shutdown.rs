@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use admin_api::drain::{INTENT_LIFETIME, INTENT_PATH, StopIntent};
 use client::survey::admin::{RequestError, get, post};
 use client::survey::cluster_status::ClusterStatus;
+use quorum::NodeId;
 use status::{MemberStatus, NodeStatus};
 
 use super::RESPONSE_GRACE_PERIOD;
@@ -91,7 +92,7 @@ pub(super) struct ShutdownDetector {
     next_check: Instant,
     missing_service_checks: u32,
     /// The nodes that last reported an intent to stop, each with the time of that report.
-    stopping: BTreeMap<u64, Instant>,
+    stopping: BTreeMap<NodeId, Instant>,
     all_stopping_since: Option<Instant>,
 }
 
@@ -141,7 +142,7 @@ impl ShutdownDetector {
     fn observe(
         &mut self,
         status: &NodeStatus,
-        intents: &BTreeMap<u64, Option<StopIntent>>,
+        intents: &BTreeMap<NodeId, Option<StopIntent>>,
         now: Instant,
         resolves: impl Fn(&str) -> bool,
     ) -> bool {
@@ -204,7 +205,7 @@ mod tests {
         let (mut watch, mut now, mut verdict) = (ShutdownDetector::new(supervisor, DELAY), Instant::now(), false);
         for round in rounds {
             let (mut status, mut intents) = (NodeStatus::default(), BTreeMap::new());
-            for ((node, state), region) in (1..).zip(round.chars()).zip(regions.chars()) {
+            for ((node, state), region) in (1..).map(NodeId).zip(round.chars()).zip(regions.chars()) {
                 status.members.push(MemberStatus {
                     node,
                     region: region.to_string(),

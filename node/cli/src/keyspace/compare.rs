@@ -107,7 +107,7 @@ impl CompareArgs {
             .find(|member| member.name == node)
             .or_else(|| members().find(|member| node.parse() == Ok(member.node.0)))
             .with_context(|| format!("{node} is not a member of {name}"))?;
-        let found = live.nodes.iter().find(|(_, status)| status.node == member.node.0);
+        let found = live.nodes.iter().find(|(_, status)| status.node == member.node);
         let (endpoint, trusted) =
             found.with_context(|| format!("{node} does not respond: pass its admin port with --endpoints"))?;
         ensure!(
@@ -176,7 +176,7 @@ impl CompareArgs {
 fn can_catch_up<'a>(trusted: &NodeStatus, replicas: impl Iterator<Item = &'a NodeStatus>) -> bool {
     let mut replicas = Vec::from_iter(replicas);
     replicas.sort_by_key(|replica| replica.trimmed);
-    let differs = |replica: &NodeStatus| trusted.comparison.differing.iter().any(|peer| peer.0 == replica.node);
+    let differs = |replica: &NodeStatus| trusted.comparison.differing.contains(&replica.node);
     let equal = replicas.iter().filter(|replica| !differs(replica));
     let mut reached = equal.map(|replica| replica.applied).fold(trusted.applied, u64::max);
     for replica in replicas {
@@ -215,7 +215,7 @@ mod tests {
     #[test]
     fn a_replica_that_needs_the_snapshot_of_a_differing_one_cannot_catch_up() {
         let replica = |node, trimmed, applied| NodeStatus {
-            node,
+            node: NodeId(node),
             trimmed,
             applied,
             ..NodeStatus::default()

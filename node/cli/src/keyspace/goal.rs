@@ -200,7 +200,7 @@ impl GoalRequest<'_> {
         let home = self.goal.home.as_ref().unwrap_or(&status.home);
         let goal = GoalStatus::new(self.goal.survive, self.goal.adapt).with_home(home, now.members());
         let lost = status.goal.iter().filter(|_| goal.adapt).flat_map(|known| &known.lost);
-        let lost: Vec<NodeId> = lost.copied().map(NodeId).collect();
+        let lost: Vec<NodeId> = lost.copied().collect();
         let proposal = Proposal {
             system: goal.derive(now.members(), &lost, Some(now.spec()), &live.round_trips())?,
             ..now.proposal().clone()

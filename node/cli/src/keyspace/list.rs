@@ -79,7 +79,7 @@ fn notes(shown: &KeyspaceStatus, judged: Option<&KeyspaceVerdict>) -> String {
         None => "being restored or created; if that command was interrupted, run it again".to_owned(),
     });
     let goal = shown.goal.as_ref().map(|goal| {
-        let lost: Vec<String> = goal.lost.iter().map(u64::to_string).collect();
+        let lost: Vec<String> = goal.lost.iter().map(ToString::to_string).collect();
         let state = match (&goal.problem, goal.in_force) {
             (Some(_), _) => " (CANNOT BE MET)",
             (None, false) => " (not in force yet)",

@@ -64,7 +64,7 @@ fn reports<'l>(
     member: &'l Member,
 ) -> impl Iterator<Item = (&'l NodeStatus, &'l MemberStatus)> {
     live.nodes.iter().filter_map(|(_, status)| {
-        let seen = status.member(member.node.0)?;
+        let seen = status.member(member.node)?;
         (seen.incarnation == member.incarnation.0).then_some((status, seen))
     })
 }
@@ -98,7 +98,7 @@ fn classify(live: &ClusterStatus, member: &Member) -> (MemberActivity, bool) {
     // Only the member's own response proves that it is running. Its peers may still report a connection for seconds
     // after its process has exited, and with an older version, a connection does not show whether the member serves
     // this keyspace.
-    if reports(live, member).any(|(status, _)| status.node == member.node.0) {
+    if reports(live, member).any(|(status, _)| status.node == member.node) {
         (MemberActivity::Running, true)
     } else if informed.any(|(_, seen)| seen.wire_version >= Some(VOTE_REPORTS_SINCE)) {
         (MemberActivity::Running, false)

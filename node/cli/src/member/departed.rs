@@ -5,7 +5,7 @@ use base::text::trimmed;
 use client::admin::AdminClient;
 use client::survey::admin::{in_keyspace, keyspace_of};
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
-use quorum::{Member, NodeId};
+use quorum::Member;
 use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
 
@@ -56,7 +56,7 @@ fn changing_keyspaces(live: &ClusterStatus, nodes: &Endpoints) -> Result<Vec<Key
     let endpoint = live.nodes.iter().find(|(_, status)| status.node == current);
     let (endpoint, _) = endpoint.unwrap_or(&live.nodes[0]);
     ensure!(
-        live.newest().member(NodeId(current)).is_some(),
+        live.newest().member(current).is_some(),
         "{endpoint} has left the cluster, and cannot tell whether a removal has finished. Pass a member with \
          --endpoints"
     );

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
+use quorum::NodeId;
 use serde_json::{Value, json};
 use tabled::builder::Builder;
 use tabled::settings::Style;
@@ -21,7 +22,7 @@ pub(super) fn run(list: &ListArgs) -> Result<()> {
     if is_json() {
         let members = live.newest().members().iter().map(|member| {
             let mut json = json!(member);
-            json["chosen"] = json!(chosen(&live, member.node.0));
+            json["chosen"] = json!(chosen(&live, member.node));
             json
         });
         print_json(json!({ "epoch": live.newest().epoch(), "members": members.collect::<Vec<Value>>() }));
@@ -44,7 +45,7 @@ pub(super) fn run(list: &ListArgs) -> Result<()> {
                 member.role.to_string(),
                 member.incarnation.to_string(),
                 member.address.clone(),
-                chosen(&live, member.node.0).map_or_else(|| "not known".to_owned(), |slot| slot.to_string()),
+                chosen(&live, member.node).map_or_else(|| "not known".to_owned(), |slot| slot.to_string()),
             ]);
         }
         println!("{}", table.build().with(Style::sharp()));
@@ -57,7 +58,7 @@ pub(super) fn run(list: &ListArgs) -> Result<()> {
 }
 
 /// Returns a node's last chosen slot, from its own status or else from its leader's.
-fn chosen(live: &ClusterStatus, node: u64) -> Option<u64> {
+fn chosen(live: &ClusterStatus, node: NodeId) -> Option<u64> {
     let own = live.nodes.iter().find(|(_, status)| status.node == node);
     let own = own.map(|(_, status)| status.chosen);
     own.or_else(|| live.leader()?.member(node)?.chosen)

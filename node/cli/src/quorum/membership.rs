@@ -61,7 +61,7 @@ enum MembershipBlocker {
 }
 
 /// The keyspace lists of the nodes that responded, the most up-to-date first.
-struct KeyspaceLists(Vec<(u64, Vec<KeyspaceStatus>)>);
+struct KeyspaceLists(Vec<(NodeId, Vec<KeyspaceStatus>)>);
 
 impl MembershipTracker {
     /// Returns a tracker that ignores all keyspaces except `name`.
@@ -86,8 +86,8 @@ impl MembershipTracker {
     pub(crate) fn poll(&mut self, live: &ClusterStatus, client: &AdminClient) -> Result<Vec<StuckKeyspace>> {
         let lists = KeyspaceLists::fetch(live, client, !self.removed.is_empty())?;
         let now = Availability::evaluate(live);
-        let absent = |node: u64| {
-            let member = live.newest().member(NodeId(node))?;
+        let absent = |node| {
+            let member = live.newest().member(node)?;
             let why = match now.abstention(member.node) {
                 Some(reason) => Some(format!("{reason}. {}", reason.remedy())),
                 None => now.down.contains(&member.node).then(|| NODE_DOWN_ADVICE.to_owned()),
@@ -102,7 +102,7 @@ impl MembershipTracker {
     fn evaluate(
         &mut self,
         lists: &KeyspaceLists,
-        member: &dyn Fn(u64) -> Option<(String, Option<String>)>,
+        member: &dyn Fn(NodeId) -> Option<(String, Option<String>)>,
         now: Instant,
     ) -> Result<Vec<StuckKeyspace>> {
         let (mut stuck, mut moving) = (Vec::new(), Vec::new());
@@ -209,7 +209,7 @@ impl KeyspaceLists {
         // Ask the leader first and removed nodes last, because a removed node gets no more updates about keyspaces.
         // A node that has not learned of the change would list nothing as pending.
         nodes.sort_by_key(|(_, status)| {
-            let is_member = live.newest().member(NodeId(status.node)).is_some();
+            let is_member = live.newest().member(status.node).is_some();
             let epoch = status.newest().map(|newest| newest.configuration.epoch);
             (
                 epoch < Some(live.newest().epoch()),
@@ -234,7 +234,7 @@ impl KeyspaceLists {
     }
 
     /// Returns the number of each node that lists the keyspace, and its entry.
-    fn views(&self, number: u64) -> impl Iterator<Item = (u64, &KeyspaceStatus)> {
+    fn views(&self, number: u64) -> impl Iterator<Item = (NodeId, &KeyspaceStatus)> {
         self.0.iter().filter_map(move |(node, list)| {
             let view = list.iter().find(|view| view.number == number)?;
             Some((*node, view))
@@ -258,7 +258,7 @@ impl KeyspaceLists {
     fn blocker(
         &self,
         shown: &KeyspaceStatus,
-        member: &dyn Fn(u64) -> Option<(String, Option<String>)>,
+        member: &dyn Fn(NodeId) -> Option<(String, Option<String>)>,
     ) -> MembershipBlocker {
         let views = || self.views(shown.number);
         if !views().any(|(_, view)| view.has_working_leader()) {
@@ -268,10 +268,8 @@ impl KeyspaceLists {
             return MembershipBlocker::System;
         }
         let published = views().find_map(|(_, view)| view.blocker.as_ref());
-        let needed: Vec<u64> = match published {
-            Some(Blocker::MembersNotReady { nodes } | Blocker::NoQuorum { unavailable: nodes }) => {
-                nodes.iter().map(|node| node.0).collect()
-            }
+        let needed = match published {
+            Some(Blocker::MembersNotReady { nodes } | Blocker::NoQuorum { unavailable: nodes }) => nodes.clone(),
             // A leader of an older release publishes nothing.
             None | Some(Blocker::ChangeInProgress { .. }) => shown.awaited.clone(),
             Some(_) => Vec::new(),
@@ -305,7 +303,7 @@ mod tests {
         KeyspaceStatus {
             name: "orders".to_owned(),
             number: 1,
-            leader: Some(1),
+            leader: Some(NodeId(1)),
             following: Some("n4 becomes a voter".to_owned()),
             ..KeyspaceStatus::default()
         }
@@ -323,8 +321,11 @@ mod tests {
         let (mut following, started_at) = (MembershipTracker::default(), Instant::now());
         let mut last = None;
         for (second, [first, fourth]) in looks {
-            let lists = KeyspaceLists(vec![(1, vec![first.clone()]), (4, vec![fourth.clone()])]);
-            let member = |node| Some((format!("n{node}"), (node == 5).then(|| NODE_DOWN_ADVICE.to_owned())));
+            let lists = KeyspaceLists(vec![
+                (NodeId(1), vec![first.clone()]),
+                (NodeId(4), vec![fourth.clone()]),
+            ]);
+            let member = |NodeId(node)| Some((format!("n{node}"), (node == 5).then(|| NODE_DOWN_ADVICE.to_owned())));
             let now = started_at + Duration::from_secs(*second);
             last = following.evaluate(&lists, &member, now).ok();
         }
@@ -335,7 +336,12 @@ mod tests {
     /// or `None` if the command still waits.
     fn needed_nodes(views: &[KeyspaceStatus]) -> Option<Vec<String>> {
         let mut tracker = MembershipTracker::removing(&cluster("majority", "us eu ap").members()[2..]);
-        let lists = KeyspaceLists((1..).zip(views.iter().map(|view| vec![view.clone()])).collect());
+        let lists = KeyspaceLists(
+            (1..)
+                .map(NodeId)
+                .zip(views.iter().map(|view| vec![view.clone()]))
+                .collect(),
+        );
         let started_at = Instant::now();
         let [_, last] =
             [started_at, started_at + UNAVAILABLE_TIMEOUT].map(|now| tracker.evaluate(&lists, &|_| None, now));
@@ -345,8 +351,8 @@ mod tests {
 
     #[test]
     fn a_removed_node_is_needed_until_the_leader_has_retired_its_configuration() {
-        let view = |leader, epochs: &[u64]| KeyspaceStatus {
-            leader,
+        let view = |leader: Option<u64>, epochs: &[u64]| KeyspaceStatus {
+            leader: leader.map(NodeId),
             epoch: 5,
             unretired_epochs: epochs.to_vec(),
             following: None,
@@ -392,7 +398,7 @@ mod tests {
     fn a_keyspace_is_stuck_only_without_progress() {
         let leaderless = changed(|shown| shown.leader = None);
         let alone = changed(|shown| shown.leader_lacks_quorum = true);
-        let awaits = |node| changed(|shown| shown.awaited = vec![node]);
+        let awaits = |node| changed(|shown| shown.awaited = vec![NodeId(node)]);
         let closed = changed(|shown| shown.unserved = Some("too many files".to_owned()));
         let blocked = changed(|shown| shown.blocked = true);
         let needs = |node| {

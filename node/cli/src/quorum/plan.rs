@@ -176,9 +176,7 @@ impl PlanArgs {
                  --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 2,2,1"
             )
         })?;
-        let leader = live
-            .leader()
-            .and_then(|status| live.newest().member(NodeId(status.node)));
+        let leader = live.leader().and_then(|status| live.newest().member(status.node));
         Ok(PlanInput {
             led_from: leader.map(|leader| leader.region.clone()),
             members: live.newest().members().to_vec(),

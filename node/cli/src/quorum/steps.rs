@@ -496,11 +496,11 @@ fn next(live: &ClusterStatus, goal: &Configuration) -> Result<ReconfigureAction>
 /// Describes how far a learner lags behind the leader, if that is more than `alpha` slots.
 fn lag(leader: &NodeStatus, newest: &Configuration, member: &Member) -> Option<String> {
     newest.index_of(member.node, member.incarnation)?;
-    leader.member(member.node.0)?;
-    match leader.lag_of(member.node.0) {
+    leader.member(member.node)?;
+    match leader.lag_of(member.node) {
         Some(behind) if behind <= newest.alpha() => None,
         Some(behind) => Some(format!("{} is {behind} slots behind", member.name)),
-        None => Some(leader.wait_advice(member.node.0)),
+        None => Some(leader.wait_advice(member.node)),
     }
 }
 

@@ -34,7 +34,7 @@ impl PromotionHint {
             return None;
         }
         let is_available = |member: &&Member| {
-            let node = member.node.0;
+            let node = member.node;
             let is_catching_up = matches!(
                 view.abstention(node),
                 Some(Abstention::CatchingUp | Abstention::NoState)
@@ -87,6 +87,7 @@ impl fmt::Display for PromotionHint {
 
 #[cfg(test)]
 mod tests {
+    use quorum::NodeId;
     use status::{ConfigurationStatus, MemberStatus, NodeStatus};
 
     use super::*;
@@ -98,13 +99,13 @@ mod tests {
     fn hint_at(endpoint: &str, system: &str, places: &str, edit: fn(&mut NodeStatus)) -> Option<String> {
         let configuration = cluster(system, places).proposal().clone();
         let members = configuration.members.iter().map(|member| MemberStatus {
-            node: member.node.0,
+            node: member.node,
             connected: true,
             ..MemberStatus::default()
         });
         let mut status = NodeStatus {
-            node: 1,
-            leader: Some(1),
+            node: NodeId(1),
+            leader: Some(NodeId(1)),
             healthy: true,
             members: members.collect(),
             configurations: vec![ConfigurationStatus {
@@ -126,7 +127,7 @@ mod tests {
     fn one_command_promotes_all_learners_even_if_they_are_catching_up() {
         let expected = "n4, n5, n6 are learners; if they should vote, run `synod member promote n4 n5 n6`";
         assert_eq!(hint(|_| {}).as_deref(), Some(expected));
-        let lagging = hint(|status| _ = status.abstaining.insert(4, Abstention::CatchingUp));
+        let lagging = hint(|status| _ = status.abstaining.insert(NodeId(4), Abstention::CatchingUp));
         assert_eq!(lagging.as_deref(), Some(expected));
         let fixed = hint_at("h:1", "counts 2/2", GROWN, |_| {}).expect("a hint");
         assert!(
@@ -139,7 +140,7 @@ mod tests {
     fn unavailable_and_initial_learners_are_left_out() {
         let degraded = hint(|status| {
             status.members[4].connected = false;
-            status.abstaining.insert(6, Abstention::DiskFull);
+            status.abstaining.insert(NodeId(6), Abstention::DiskFull);
         });
         let expected = "n4 is a learner; if it should vote, run `synod member promote n4`";
         assert_eq!(

@@ -99,11 +99,11 @@ fn for_down(live: &ClusterStatus, now: &Availability, verdict: &Verdict, member:
     let runs = member.abstention.is_some()
         || now.rejection(node).is_some()
         || verdict.failed_links.iter().any(|link| link.between.contains(name))
-        || (live.nodes.iter()).any(|(_, status)| status.node == node.0 && status.may_stop.is_none());
+        || (live.nodes.iter()).any(|(_, status)| status.node == node && status.may_stop.is_none());
     if runs || now.in_maintenance.contains(&node) || view.recovery.is_some() {
         return None;
     }
-    let reported = view.member(node.0)?;
+    let reported = view.member(node)?;
     if reported.started == Some(false) {
         let mut initial = view.genesis.iter().flat_map(|genesis| &genesis.members);
         let has_to_join = reported.incarnation > 1 || initial.all(|member| member.node != node);

@@ -87,10 +87,10 @@ impl Availability {
         };
         let absence = |member: &Member| absent(&verdict.keyspaces[0]).find(|absent| absent.node == member.node);
         let down = select(&|member| absence(member).is_some_and(|absent| absent.abstention.is_none()));
-        let rejection = |node: &NodeId| Some((*node, view.member(node.0)?.rejection.as_ref()?.summary()));
+        let rejection = |node: &NodeId| Some((*node, view.member(*node)?.rejection.as_ref()?.summary()));
         let statuses = || live.nodes.iter().map(|(_, status)| status);
         let is_unstarted = |member: &Member| {
-            let mut reports = statuses().filter_map(|status| status.member(member.node.0));
+            let mut reports = statuses().filter_map(|status| status.member(member.node));
             member.incarnation.0 > 1 && reports.all(|report| report.voter && report.started == Some(false))
         };
         let missing = live.missing_members();
@@ -99,7 +99,7 @@ impl Availability {
             rejected: down.iter().filter_map(rejection).collect(),
             unresponsive: select(&|member| missing.contains(&member) && absence(member).is_none()),
             unstarted: select(&|member| down.contains(&member.node) && is_unstarted(member)),
-            in_maintenance: select(&|member| view.is_in_maintenance(member.node.0)),
+            in_maintenance: select(&|member| view.is_in_maintenance(member.node)),
             migration: statuses().find_map(|status| status.take_over.clone()),
             only_removed_nodes: statuses().all(|status| status.may_stop.is_some()),
             verdict,
@@ -345,13 +345,13 @@ mod tests {
             );
         }
         let members = (1..=5).map(|node| MemberStatus {
-            node,
+            node: NodeId(node),
             connected: !down.contains(&node),
             ..MemberStatus::default()
         });
         let status = |node| NodeStatus {
-            node,
-            leader: Some(1),
+            node: NodeId(node),
+            leader: Some(NodeId(1)),
             healthy: down.len() < 3,
             members: members.clone().collect(),
             configurations: vec![ConfigurationStatus {
@@ -381,7 +381,7 @@ mod tests {
     fn nodes_that_respond_are_not_called_down_and_get_no_recovery() {
         let mut live = live("majority", &[3, 4, 5], &[]);
         let mut third = live.nodes[1].1.clone();
-        (third.node, third.leader, third.recovered) = (3, None, true);
+        (third.node, third.leader, third.recovered) = (NodeId(3), None, true);
         let mut verdict = Availability::evaluate(&live).verdict;
         live.nodes[0].1.chosen = 1;
         verdict.recovery_advice = live.nodes[0].1.recovery_advice(&verdict);
@@ -474,7 +474,7 @@ mod tests {
             let mut live = live("majority", &[], unheard);
             for (_, status) in &mut live.nodes {
                 status.disk.enough = false;
-                status.leader = leader;
+                status.leader = leader.map(NodeId);
             }
             Availability::evaluate(&live).write_blocker()
         };
@@ -527,7 +527,10 @@ mod tests {
             // Only the leader reports the abstaining members.
             let unheard: Vec<u64> = abstaining.iter().map(|(node, _)| *node).collect();
             let mut live = live(system, down, &unheard);
-            live.nodes[0].1.abstaining = abstaining.iter().copied().collect();
+            live.nodes[0].1.abstaining = abstaining
+                .iter()
+                .map(|(node, reason)| (NodeId(*node), *reason))
+                .collect();
             assert_eq!(Availability::evaluate(&live).summary(), expected);
         }
     }

@@ -179,7 +179,7 @@ impl ClusterStatus {
         let found: Vec<_> = std::thread::scope(|scope| {
             let fetch = |guess: String, node: NodeId| {
                 let status: NodeStatus = serde_json::from_str(&get(&guess, STATUS_PATH, patience).ok()?).ok()?;
-                (status.node == node.0 && status.cluster_id == cluster).then_some((guess, status))
+                (status.node == node && status.cluster_id == cluster).then_some((guess, status))
             };
             let threads = guess_missing_endpoints
                 .into_iter()
@@ -205,7 +205,7 @@ impl ClusterStatus {
         let (page, keyspace) = split_keyspace(endpoint);
         // If the first node uses TLS, the others are assumed to use it too.
         let scheme = page.find("://").map_or("", |end| &page[..end + 3]);
-        let Some(own) = self.newest.member(NodeId(status.node)) else {
+        let Some(own) = self.newest.member(status.node) else {
             return Vec::new();
         };
         let failures = self.missing_members().into_iter();
@@ -220,7 +220,7 @@ impl ClusterStatus {
 
     /// Returns the members that have not responded. They may be down, or listen at other addresses.
     pub fn missing_members(&self) -> Vec<&Member> {
-        let heard = |member: &&Member| self.nodes.iter().any(|(_, status)| status.node == member.node.0);
+        let heard = |member: &&Member| self.nodes.iter().any(|(_, status)| status.node == member.node);
         self.newest.members().iter().filter(|member| !heard(member)).collect()
     }
 
@@ -228,7 +228,7 @@ impl ClusterStatus {
     /// process runs on the data directory of the earlier membership.
     pub fn is_earlier_incarnation(&self, status: &NodeStatus) -> bool {
         let is_removed = status.may_stop.is_some_and(|epoch| epoch <= self.newest.epoch().0);
-        is_removed && self.newest.member(NodeId(status.node)).is_some()
+        is_removed && self.newest.member(status.node).is_some()
     }
 
     /// Returns the endpoints for later requests: the given ones and the discovered ones.
@@ -364,13 +364,13 @@ mod tests {
     fn status(node: u64, epoch: u64) -> NodeStatus {
         let configuration = proposal(epoch, &["us", "us", "eu"]);
         let members = configuration.members.iter().map(|member| MemberStatus {
-            node: member.node.0,
+            node: member.node,
             round_trip_ms: (member.node != NodeId(node)).then_some(7.5),
             ..MemberStatus::default()
         });
         NodeStatus {
             cluster_id: 5,
-            node,
+            node: NodeId(node),
             members: members.collect(),
             configurations: vec![ConfigurationStatus {
                 from_slot: epoch * 10,
@@ -383,12 +383,12 @@ mod tests {
     #[test]
     fn combines_the_newest_configuration_and_all_round_trips() {
         let mut leading = status(2, 4);
-        leading.leader = Some(2);
+        leading.leader = Some(NodeId(2));
         let live =
             ClusterStatus::from_statuses(vec![("a".to_owned(), status(1, 3)), ("b".to_owned(), leading)], vec![])
                 .expect("two answers");
         assert_eq!((live.newest().epoch().0, live.newest_from()), (4, 40));
-        assert_eq!(live.leader().map(|status| status.node), Some(2));
+        assert_eq!(live.leader().map(|status| status.node), Some(NodeId(2)));
         let members = live.newest().members();
         let round_trips = live.round_trips();
         assert_eq!(round_trips.between(&members[2], &members[0]), Some(7_500));

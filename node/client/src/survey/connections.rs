@@ -17,7 +17,7 @@ fn running(live: &ClusterStatus) -> impl Iterator<Item = &NodeStatus> {
 
 /// Returns the members that have responded to this command, whether or not their peers reach them.
 pub(super) fn running_nodes(live: &ClusterStatus) -> BTreeSet<NodeId> {
-    running(live).map(|status| NodeId(status.node)).collect()
+    running(live).map(|status| status.node).collect()
 }
 
 /// Corrects a node's verdict, which takes every peer that the node does not reach for down.

@@ -299,6 +299,7 @@ fn summary_from_status(
 
 #[cfg(test)]
 mod tests {
+    use quorum::NodeId;
     use status::{ConfigurationStatus, MemberStatus, NO_SPACE};
 
     use super::*;
@@ -313,15 +314,15 @@ mod tests {
             );
         }
         let members = regions.map(|(node, region)| MemberStatus {
-            node,
+            node: NodeId(node),
             name: format!("n{node}"),
             region: region.to_owned(),
             connected: true,
             ..MemberStatus::default()
         });
         NodeStatus {
-            node: 1,
-            leader: Some(1),
+            node: NodeId(1),
+            leader: Some(NodeId(1)),
             healthy: true,
             home: "us".to_owned(),
             members: members.to_vec(),
@@ -354,7 +355,7 @@ mod tests {
             "WRITES DO NOT WORK (alarm NOSPACE: a store has reached its size limit or storage.quota_bytes)"
         );
         let node = |node: u64| NodeStatus {
-            node,
+            node: NodeId(node),
             name: format!("n{node}"),
             ..NodeStatus::default()
         };

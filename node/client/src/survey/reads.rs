@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use quorum::Configuration;
 use quorum::latency::RoundTrips;
 use quorum::local_reads::{LocalReadModel, ReadModeComparison};
-use quorum::{Configuration, NodeId};
 use status::{NodeStatus, RequestSummary};
 
 use super::admin::get;
@@ -20,7 +20,7 @@ pub fn trade_offs(
     round_trips: &RoundTrips,
 ) -> Option<Vec<ReadModeComparison>> {
     let configuration = Configuration::new(status.newest()?.configuration.clone()).ok()?;
-    let leader = configuration.member(NodeId(status.leader?))?;
+    let leader = configuration.member(status.leader?)?;
     Some(planned.compare_read_modes(&configuration, leader, round_trips, status.reads.leases))
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use control::verdict::ReplicaReport;
-use quorum::{Configuration, Member, Phase};
+use quorum::{Configuration, Member, NodeId, Phase};
 use status::{Abstention, NodeStatus, short_of_votes};
 
 use super::cluster_status::ClusterStatus;
@@ -27,7 +27,7 @@ pub(super) fn merge(live: &ClusterStatus) -> ReplicaReport {
     }
     // A status has the connections only to the members of its newest configuration.
     let is_up = |member: &Member| {
-        view.member(member.node.0)
+        view.member(member.node)
             .map_or(!missing.contains(&member), |known| known.connected)
     };
     // Other nodes may not know the highest ballot yet.
@@ -39,7 +39,7 @@ pub(super) fn merge(live: &ClusterStatus) -> ReplicaReport {
     let led = led.max_by_key(|status| (status.ballot_round, status.leader == Some(status.node)));
     let mut merged = led.unwrap_or(view).clone();
     merged.abstaining = abstaining(live);
-    let abstains = |member: &Member| merged.abstention(member.node.0).is_some_and(Abstention::blocks_commits);
+    let abstains = |member: &Member| merged.abstention(member.node).is_some_and(Abstention::blocks_commits);
     merged.short_of_votes |= configurations
         .iter()
         .any(|known| short_of_votes(known, Phase::Two, is_up, abstains));
@@ -53,10 +53,10 @@ pub(super) fn merge(live: &ClusterStatus) -> ReplicaReport {
 
 /// Returns the members that any node reports as not voting, each with the reason. If a member has responded itself, its
 /// own report about its disk and about serving the keyspace takes precedence, because that report is the most recent.
-fn abstaining(live: &ClusterStatus) -> BTreeMap<u64, Abstention> {
+fn abstaining(live: &ClusterStatus) -> BTreeMap<NodeId, Abstention> {
     let statuses = || live.nodes.iter().map(|(_, status)| status);
     let current = || statuses().filter(|status| !live.is_earlier_incarnation(status));
-    let has_answered = |node: u64| current().any(|status| status.node == node);
+    let has_answered = |node| current().any(|status| status.node == node);
     let reported = current().flat_map(|status| &status.abstaining);
     let reported = reported
         .filter(|(node, reason)| !has_answered(**node) || matches!(reason, Abstention::Replaced | Abstention::Silent));

@@ -12,7 +12,7 @@ pub(super) fn goal_status(record: &GoalRecord, home: &str) -> GoalStatus {
         adapt: record.adapt,
         in_force: report.problem.is_none()
             && derived_for.is_some_and(|(survive, region)| *survive == record.survive && region == home),
-        lost: report.lost.iter().map(|node| node.0).collect(),
+        lost: report.lost.clone(),
         problem: report.problem.clone(),
         last_change: report.last_change.clone().map(|change| GoalChangeStatus {
             epoch: change.epoch.0,

@@ -437,7 +437,7 @@ impl Driver {
         self.publisher
             .publish(&self.replica, &self.transport, &self.peers, unwritten);
         let status = self.publisher.status.borrow();
-        self.ports.select(status.leader.map(NodeId));
+        self.ports.select(status.leader);
         self.metrics.update(&status);
         self.throttle.limit_writes(status.write_limit);
         let difference = self.replica.clock_difference();

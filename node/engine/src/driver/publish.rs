@@ -115,7 +115,7 @@ impl StatusPublisher {
         let (store_bytes, store_live_bytes) = self.reader.tables().sizes();
         let mut published = NodeStatus {
             role,
-            leader: status.leader.map(|ballot| ballot.leader.0),
+            leader: status.leader.map(|ballot| ballot.leader),
             ballot: ballot.to_string(),
             ballot_round: ballot.round,
             healthy: status.healthy,
@@ -171,7 +171,7 @@ impl StatusPublisher {
             write_limit: self.reader.keyspaces().write_limit.map(Into::into),
             size_limit: self.reader.policy().size_limit.map(Into::into),
             own_client_ca: self.reader.policy().client_ca.is_required(),
-            handing_over: status.handing_over.map(|node| node.0),
+            handing_over: status.handing_over,
             draining: *self.draining.borrow(),
             backup: self.backup.status(),
             blocker: self.blocker.borrow().clone().filter(|_| role == Role::Leader),
@@ -310,7 +310,7 @@ impl StatusPublisher {
             let reason = is_old
                 .then_some(NoReadLeaseReason::Build)
                 .or(progress.unlent.map(NoReadLeaseReason::from));
-            Some((progress.member.node.0, reason.filter(|_| lending.is_some())?))
+            Some((progress.member.node, reason.filter(|_| lending.is_some())?))
         });
         ReadsStatus {
             everywhere: lending.is_some(),
@@ -330,7 +330,7 @@ impl StatusPublisher {
     }
 
     fn is_connected(&self, member: &Member, transport: &Transport) -> bool {
-        member.node.0 == self.fixed.node || transport.reaches(member.node, self.settings.cluster_id().0)
+        member.node == self.fixed.node || transport.reaches(member.node, self.settings.cluster_id().0)
     }
 
     /// Returns the status of each member of the newest configuration.
@@ -341,14 +341,14 @@ impl StatusPublisher {
             let progress = progress_of(status, member);
             let round_trip = transport.round_trip(member.node);
             let has_flag = |flag| {
-                if member.node.0 == self.fixed.node {
+                if member.node == self.fixed.node {
                     self.has_flag(flag)
                 } else {
                     contacts.has_flag(member.node, flag, transport)
                 }
             };
             MemberStatus {
-                node: member.node.0,
+                node: member.node,
                 name: member.name.clone(),
                 region: member.region.clone(),
                 zone: member.zone.clone(),
@@ -367,7 +367,7 @@ impl StatusPublisher {
                 silent_for: progress.map(|progress| progress.heard),
                 kept: progress.map(|progress| progress.kept.0),
                 clock_difference_ppm: progress.map(|progress| progress.clock),
-                headroom_bytes: if member.node.0 == self.fixed.node {
+                headroom_bytes: if member.node == self.fixed.node {
                     self.headroom()
                 } else {
                     contacts.headroom(member.node, transport)
@@ -400,14 +400,14 @@ impl StatusPublisher {
         own: Option<Abstention>,
         transport: &Transport,
         contacts: &LogPeers,
-    ) -> BTreeMap<u64, Abstention> {
+    ) -> BTreeMap<NodeId, Abstention> {
         let timeout = self.settings.timing.election_timeout * SILENT_TIMEOUTS;
         let members = status
             .configurations
             .entries()
             .iter()
             .flat_map(|(_, known)| known.members());
-        let members: BTreeMap<u64, &Member> = members.map(|member| (member.node.0, member)).collect();
+        let members: BTreeMap<NodeId, &Member> = members.map(|member| (member.node, member)).collect();
         let reason = |member: &Member| {
             let is_silent = progress_of(status, member).is_some_and(|progress| progress.heard > timeout);
             let told = contacts.abstention(member, own, transport);
@@ -426,13 +426,13 @@ impl StatusPublisher {
     fn is_short_of_votes(
         &self,
         status: &paxos::Status,
-        abstaining: &BTreeMap<u64, Abstention>,
+        abstaining: &BTreeMap<NodeId, Abstention>,
         transport: &Transport,
     ) -> bool {
         let is_short = |configuration: &Configuration| {
             let answers = |member: &Member| self.is_connected(member, transport);
             short_of_votes(configuration, Phase::Two, answers, |member| {
-                let reason = abstaining.get(&member.node.0);
+                let reason = abstaining.get(&member.node);
                 reason.is_some_and(|reason| reason.blocks_commits())
             })
         };
@@ -447,7 +447,7 @@ fn is_revoked(status: &NodeStatus, transport: &Transport) -> bool {
     let peers = status.members.iter().filter(|member| member.node != status.node);
     let responses = PeerResponses {
         accepting: peers.clone().filter(|peer| peer.connected).count(),
-        rejecting: peers.filter(|peer| transport.is_revoked_at(NodeId(peer.node))).count(),
+        rejecting: peers.filter(|peer| transport.is_revoked_at(peer.node)).count(),
         has_leader: status.has_healthy_leader(),
     };
     responses.indicate_revocation()

@@ -44,12 +44,12 @@ impl Driver {
         self.replica.handle_input(now, Input::Tick);
         let (core, published) = (self.replica.status(), self.publisher.status.borrow().clone());
         let log = self.publisher.settings.cluster_id().0;
-        let is_connected = |node: NodeId| node.0 == published.node || self.transport.reaches(node, log);
+        let is_connected = |node: NodeId| node == published.node || self.transport.reaches(node, log);
         // Ignore `Silent` in the published status, which may be seconds old. The vote checks detect silent members
         // themselves.
         let objects = |node: NodeId| {
             published
-                .abstention(node.0)
+                .abstention(node)
                 .is_some_and(|reason| reason != Abstention::Silent)
         };
         let view = LeaderView {

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use paxos::{Ballot, Slot};
-use quorum::NodeId;
 use status::{NodeStatus, Role};
 use storage::machine::reply::{CommandResult, Reply};
 use storage::machine::{Command, LeaseExpire, LeaseTerm};
@@ -62,7 +61,7 @@ fn leader_ballot(status: &NodeStatus) -> Option<Ballot> {
     let leader = status.leader.filter(|_| status.role == Role::Leader)?;
     Some(Ballot {
         round: status.ballot_round,
-        leader: NodeId(leader),
+        leader,
     })
 }
 

@@ -123,6 +123,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use prometheus::{Registry, TextEncoder};
+    use quorum::NodeId;
     use status::NodeStatus;
 
     use super::*;
@@ -135,7 +136,7 @@ mod tests {
         let _events = ConsensusMetrics::new(&registry);
         gauges.update(&NodeStatus {
             revision,
-            leader,
+            leader: leader.map(NodeId),
             home: "eu".to_owned(),
             ..NodeStatus::default()
         });

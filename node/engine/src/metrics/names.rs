@@ -94,13 +94,14 @@ fn labels(status: &NodeStatus) -> InfoLabels {
 
 #[cfg(test)]
 mod tests {
+    use quorum::NodeId;
     use status::MemberStatus;
 
     use super::*;
 
     fn member(node: u64, region: &str) -> MemberStatus {
         MemberStatus {
-            node,
+            node: NodeId(node),
             name: format!("n{node}"),
             region: region.to_owned(),
             ..MemberStatus::default()
@@ -117,9 +118,9 @@ mod tests {
                 .unwrap()
         };
         let mut status = NodeStatus {
-            node: 1,
+            node: NodeId(1),
             region: "us".to_owned(),
-            leader: Some(3),
+            leader: Some(NodeId(3)),
             members: vec![member(1, "us"), member(2, "us"), member(3, "eu")],
             ..NodeStatus::default()
         };

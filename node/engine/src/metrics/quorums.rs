@@ -104,9 +104,9 @@ impl QuorumAnalyzer {
     /// Returns the current quorum health, or `None` before the node knows a configuration. The first call may be slow.
     #[must_use]
     pub fn health(&self, status: &NodeStatus) -> Option<QuorumHealth> {
-        let me = NodeId(status.node);
+        let me = status.node;
         let reach = |node: NodeId| {
-            if status.abstention(node.0).is_some() {
+            if status.abstention(node).is_some() {
                 None
             } else if node == me {
                 Some(Duration::ZERO)
@@ -322,7 +322,7 @@ mod tests {
 
     fn status(configurations: Vec<Proposal>) -> NodeStatus {
         NodeStatus {
-            node: 1,
+            node: NodeId(1),
             configurations: (configurations.into_iter())
                 .map(|configuration| ConfigurationStatus {
                     from_slot: 1,

@@ -13,7 +13,7 @@ impl RequestError {
             RequestError::MemberNotReady(node) => {
                 return format!(
                     "{self} (--accept-risk behind makes the change anyway). {}",
-                    status.wait_advice(node.0)
+                    status.wait_advice(node)
                 );
             }
             RequestError::ChangeInProgress => "Try again when it has finished",
@@ -85,13 +85,13 @@ mod tests {
         ] {
             let status = NodeStatus {
                 members: vec![MemberStatus {
-                    node: 2,
+                    node: NodeId(2),
                     name: "n2".to_owned(),
                     connected,
                     started,
                     ..MemberStatus::default()
                 }],
-                abstaining: abstention.map(|reason| (2, reason)).into_iter().collect(),
+                abstaining: abstention.map(|reason| (NodeId(2), reason)).into_iter().collect(),
                 ..NodeStatus::default()
             };
             let advice = RequestError::MemberNotReady(NodeId(2)).with_advice(&status);

@@ -39,7 +39,7 @@ struct FailedAttempts {
 
 #[derive(Copy, Clone)]
 struct IncomingTransfer {
-    from: u64,
+    from: NodeId,
     slot: Slot,
     begun: Instant,
     /// When the last chunk arrived.
@@ -124,7 +124,7 @@ impl SnapshotProgress {
     pub(super) fn begin(&self, slot: Slot) {
         self.failures.lock().lack = None;
         *self.fetching.lock() = Some(IncomingTransfer {
-            from: self.from.load(Ordering::Relaxed),
+            from: NodeId(self.from.load(Ordering::Relaxed)),
             slot,
             begun: Instant::now(),
             heard: Instant::now(),
@@ -186,7 +186,7 @@ mod tests {
         progress.set_sender(NodeId(3));
         progress.begin(Slot(9));
         assert_eq!(
-            progress.get().map(|now| (now.from, now.slot, now.percent)),
+            progress.get().map(|now| (now.from.0, now.slot, now.percent)),
             Some((3, 9, 0))
         );
         progress.record_received((50, 1000), 200);

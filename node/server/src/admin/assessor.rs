@@ -80,7 +80,7 @@ impl ClusterAssessor {
                 self.0.default.status(),
                 present.members().iter().map(|member| member.node),
             );
-            nodes.filter(|node| status.votes(node.0)).collect()
+            nodes.filter(|node| status.votes(*node)).collect()
         });
         Ok(view)
     }

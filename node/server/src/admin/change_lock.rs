@@ -104,7 +104,7 @@ async fn collect(logs: &ClusterLogs, failed: &BTreeSet<NodeId>) -> Responses {
     let status = logs.default.status();
     let (mut calls, mut awaited) = (JoinSet::new(), BTreeSet::new());
     for peer in logs.caller.peers(status.newest_members()) {
-        let version = status.member(peer.node.0).and_then(|member| member.wire_version);
+        let version = status.member(peer.node).and_then(|member| member.wire_version);
         let Some(version @ calls::Announcements::SINCE..) = version else {
             continue;
         };
@@ -156,7 +156,7 @@ async fn collect(logs: &ClusterLogs, failed: &BTreeSet<NodeId>) -> Responses {
     }
     // A peer whose call has failed early is asked again, which also shows whether it has stopped.
     let status = logs.default.status();
-    responses.unchecked.retain(|peer| status.votes(peer.0));
+    responses.unchecked.retain(|peer| status.votes(*peer));
     responses
 }
 

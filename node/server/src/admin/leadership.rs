@@ -43,14 +43,14 @@ pub(crate) async fn move_leader(
     let from = status.leader.ok_or(MoveLeaderError::NoLeader)?;
     let resolve = |node: String| {
         let mut members = status.members.iter();
-        let found = members.find(|member| member.name == node || node.parse() == Ok(member.node));
-        Ok::<_, MoveLeaderError>(NodeId(found.ok_or(MoveLeaderError::UnknownNode(node))?.node))
+        let found = members.find(|member| member.name == node || node.parse() == Ok(member.node.0));
+        Ok::<_, MoveLeaderError>(found.ok_or(MoveLeaderError::UnknownNode(node))?.node)
     };
     let to = to.map(resolve).transpose()?;
     let members = status.configurations.iter().flat_map(|it| &it.configuration.members);
-    let Some(leader) = logs.caller.peers(members.filter(|member| member.node.0 == from)).pop() else {
+    let Some(leader) = logs.caller.peers(members.filter(|member| member.node == from)).pop() else {
         let to = transfer(logs, keyspace, to).await?.0;
-        return Ok(LeaderMoved { from, to });
+        return Ok(LeaderMoved { from: from.0, to });
     };
     let call = calls::MoveLeader(ForwardedTransfer {
         keyspace: keyspace.to_owned(),
@@ -61,7 +61,7 @@ pub(crate) async fn move_leader(
         incarnation: logs.caller.incarnation,
     });
     match logs.caller.call(&leader, call).await {
-        Ok(NodeId(to)) => Ok(LeaderMoved { from, to }),
+        Ok(NodeId(to)) => Ok(LeaderMoved { from: from.0, to }),
         Err(CallError::Never(reason)) => Err(MoveLeaderError::Refused(reason)),
         Err(error) => Err(MoveLeaderError::Unconfirmed(error.to_string())),
     }

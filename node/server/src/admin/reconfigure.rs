@@ -103,7 +103,7 @@ async fn make_change(
 fn find_revoked_newcomer(state: &AdminState, next: &Configuration) -> Option<String> {
     let (default, status) = (&state.others.as_ref()?.present, state.requests.status());
     let mut nodes = next.members().iter().map(|member| member.node);
-    let node = nodes.find(|node| status.member(node.0).is_none() && default.is_node_revoked(*node))?;
+    let node = nodes.find(|node| status.member(*node).is_none() && default.is_node_revoked(*node))?;
     Some(format!(
         "all certificates of node {node} are revoked. Use another number, or accept a new certificate: synod member allow {node} --issued-since FILE"
     ))
@@ -163,7 +163,7 @@ async fn assess_and_change(state: &AdminState, request: ChangeRequest) -> Change
         }
         let mut reason = refusal.with_advice(command);
         if let Some(node) = refusal.unready_member() {
-            reason = format!("{reason}. {}", requests.status().wait_advice(node.0));
+            reason = format!("{reason}. {}", requests.status().wait_advice(node));
         }
         return ChangeResponse::Refused {
             reason,
@@ -183,7 +183,7 @@ async fn assess_and_change(state: &AdminState, request: ChangeRequest) -> Change
 #[cfg(test)]
 mod tests {
     use paxos::{RiskWaivers, Slot, UnknownOutcome};
-    use quorum::Epoch;
+    use quorum::{Epoch, NodeId};
     use status::MemberStatus;
 
     use super::*;
@@ -197,9 +197,7 @@ mod tests {
             matches!(unsettled, ChangeResponse::Refused { again: true, .. }),
             "{unsettled:?}"
         );
-        let zone = refused(RejectionReason::Change(ChangeRejection::OneZone {
-            node: quorum::NodeId(1),
-        }));
+        let zone = refused(RejectionReason::Change(ChangeRejection::OneZone { node: NodeId(1) }));
         assert!(matches!(zone, ChangeResponse::Refused { again: false, .. }), "{zone:?}");
         assert!(matches!(
             response(Err(RequestError::Unknown(UnknownOutcome::TimedOut))),
@@ -224,7 +222,7 @@ mod tests {
 
     fn member(node: u64, spoke: Option<u16>) -> MemberStatus {
         MemberStatus {
-            node,
+            node: NodeId(node),
             name: format!("n{node}"),
             spoke,
             voter: true,
@@ -235,7 +233,7 @@ mod tests {
     #[test]
     fn members_that_could_not_read_a_system_are_named() {
         let mut status = NodeStatus {
-            node: 1,
+            node: NodeId(1),
             members: vec![member(1, None), member(2, Some(5)), member(3, None)],
             ..NodeStatus::default()
         };
@@ -252,7 +250,7 @@ mod tests {
     #[test]
     fn a_dead_member_is_no_obstacle_if_the_log_has_such_a_system_already() {
         let status = |system: &str| NodeStatus {
-            node: 1,
+            node: NodeId(1),
             members: vec![member(1, None), member(2, Some(ALL_SYSTEMS_SINCE)), member(3, None)],
             configurations: vec![ConfigurationStatus {
                 from_slot: 1,

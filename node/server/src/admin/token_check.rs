@@ -136,14 +136,14 @@ async fn ask_peers(default: &AdminState, query: TokenQuery, chosen: u64, reports
         return false;
     };
     let mut peers = caller.peers(&newest.configuration.members);
-    peers.retain(|peer| status.member(peer.node.0).is_some_and(|member| member.connected));
+    peers.retain(|peer| status.member(peer.node).is_some_and(|member| member.connected));
 
     let expected = reports.len() + peers.len();
     let mut responses = caller.gather(&peers, calls::Token(query));
     while let Some((node, report)) = responses.next().await {
         let Some(report) = report else { continue };
         reports.push(report);
-        if report.applied >= chosen && status.leader.is_none_or(|leader| leader == node.0) {
+        if report.applied >= chosen && status.leader.is_none_or(|leader| leader == node) {
             break;
         }
     }

@@ -114,7 +114,7 @@ impl CallClient {
 
     /// Returns the addresses of a log's other members that are connected, and serve the call `C`.
     pub(crate) fn peers_serving<C: Call>(&self, log: &NodeStatus) -> Vec<PeerAddress> {
-        let serves = |member: &&Member| log.member(member.node.0).is_some_and(C::is_served_by);
+        let serves = |member: &&Member| log.member(member.node).is_some_and(C::is_served_by);
         self.peers(log.newest_members().iter().filter(serves))
     }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 use control::comparison::{ComparisonAction, ComparisonStatus, ComparisonView, RepairBlocker, Standing};
 use engine::comparison::LogComparison;
 use engine::requests::{RequestError, RequestHandle};
-use quorum::NodeId;
 use status::{NodeStatus, Role};
 use storage::Store;
 use storage::machine::LogCommand;
@@ -91,11 +90,11 @@ impl LocalReplica {
         ComparisonView {
             now,
             unix_seconds: base::clock::unix_time().as_secs(),
-            peers: peers.clone().map(|member| NodeId(member.node)).collect(),
+            peers: peers.clone().map(|member| member.node).collect(),
             learners: peers
                 .clone()
                 .filter(|member| !member.voter)
-                .map(|member| NodeId(member.node))
+                .map(|member| member.node)
                 .collect(),
             has_outdated_peer: peers.any(|member| member.spoke.is_some_and(|version| version < COMPARISON_SINCE)),
             is_leader: status.role == Role::Leader,

@@ -111,7 +111,7 @@ impl AdminState {
         }
         let draining = status.members.iter().filter(|member| member.draining);
         Ok(Observation {
-            draining: draining.map(|member| NodeId(member.node)).collect(),
+            draining: draining.map(|member| member.node).collect(),
             members,
             connected: status.connected_nodes(),
             assumed_down: BTreeSet::new(),
@@ -187,7 +187,7 @@ async fn fetch(caller: &CallClient, rows: &[&Keyspace], cluster: &NodeStatus) ->
     let mut logs = RemoteLogs::new();
     let mut sources = BTreeMap::new();
     for row in rows {
-        logs.entry(row.id).or_default().unserved.insert(NodeId(cluster.node));
+        logs.entry(row.id).or_default().unserved.insert(cluster.node);
         sources.insert(row.id, replicas(caller, row, cluster));
     }
 
@@ -223,7 +223,7 @@ fn replicas(caller: &CallClient, row: &Keyspace, cluster: &NodeStatus) -> Vec<Pe
     let members = current.configuration.members.iter();
     let members = members.filter(|member| newest.member(member.node).is_some());
     let connected = members.filter_map(|member| {
-        let status = cluster.member(member.node.0)?;
+        let status = cluster.member(member.node)?;
         (status.wire_version? >= calls::Reports::SINCE).then_some((status.round_trip_ms.unwrap_or(f64::MAX), member))
     });
     let mut connected: Vec<_> = connected.collect();

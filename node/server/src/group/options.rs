@@ -85,7 +85,7 @@ pub(super) fn fixed_status(settings: &Settings) -> NodeStatus {
         restoring: settings.keyspace.is_some() && settings.genesis.epoch() == RESTORE_EPOCH,
         cluster: settings.cluster.clone(),
         cluster_id: settings.cluster_id().0,
-        node: settings.node.0,
+        node: settings.node,
         name: member.map(|member| member.name.clone()).unwrap_or_default(),
         region: member.map(|member| member.region.clone()).unwrap_or_default(),
         zone: member.map(|member| member.zone.clone()).unwrap_or_default(),

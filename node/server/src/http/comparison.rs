@@ -39,7 +39,7 @@ async fn trust(
 ) -> Response {
     audit.target(node);
     let own = log.requests.status().node;
-    if own != node {
+    if own.0 != node {
         let reason = format!("this is node {own}: send the request to the admin port of node {node}");
         return super::refusal(StatusCode::CONFLICT, &reason);
     }

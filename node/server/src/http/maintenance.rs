@@ -65,7 +65,7 @@ async fn request_permit(
     };
     audit.detail("kind", kind.name());
     let member = find_member(&manager, &request.node)?;
-    let node = NodeId(member.node);
+    let node = member.node;
     let granted = timeout(
         RESPONSE_TIMEOUT,
         manager.grant(permits::PermitRequest { node, seconds, kind }),
@@ -84,7 +84,7 @@ async fn preview_stop(
     // This node may have left the cluster, and still be a member of keyspaces.
     let node = match node.parse().map(NodeId) {
         Ok(node) if node == manager.me() => node,
-        _ => NodeId(find_member(&manager, &node)?.node),
+        _ => find_member(&manager, &node)?.node,
     };
     let stops = manager.preview_stop(node).await?;
     Ok(Json(StopPreview { stops }))
@@ -97,7 +97,7 @@ async fn end(
 ) -> Result<Json<Value>, PermitError> {
     audit.target(&node);
     let member = find_member(&manager, &node)?;
-    manager.cancel(NodeId(member.node)).await?;
+    manager.cancel(member.node).await?;
     Ok(Json(json!({ "outcome": "done" })))
 }
 
@@ -109,7 +109,7 @@ fn find_member(manager: &MaintenanceManager, node: &str) -> Result<MemberStatus,
     }
     let found = members
         .iter()
-        .find(|member| member.name == node || node.parse() == Ok(member.node));
+        .find(|member| member.name == node || node.parse() == Ok(member.node.0));
     found.cloned().ok_or_else(|| PermitError::UnknownNode {
         node: node.to_owned(),
         members: members.iter().map(|member| member.name.clone()).collect(),
@@ -121,7 +121,7 @@ fn permit_status(
     permits: &MaintenancePermits,
     member: &MemberStatus,
 ) -> Option<PermitStatus> {
-    let node = NodeId(member.node);
+    let node = member.node;
     let permit = permits.nodes.get(&node)?;
     Some(PermitStatus {
         node: member.name.clone(),

@@ -410,7 +410,7 @@ mod tests {
     async fn every_page_answers() {
         let status = NodeStatus {
             recovered: true,
-            node: 3,
+            node: quorum::NodeId(3),
             name: "c".to_owned(),
             ..NodeStatus::default()
         };

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use engine::metrics::{LastCommit, QuorumAnalyzer};
-use quorum::Proposal;
 use quorum::goal::Survive;
+use quorum::{NodeId, Proposal};
 use serde_json::Value;
 use status::{
     BackupStatus, ConfigurationStatus, GoalChangeStatus, GoalStatus, KeyspaceStatus, LatencyQuantiles, MemberStatus,
@@ -103,7 +103,7 @@ fn every_status_field_is_documented() {
     let configuration: Proposal = toml::from_str(member).expect("a valid configuration");
     // Every optional object is present, so that its fields are checked too.
     let node = NodeStatus {
-        node: 1,
+        node: NodeId(1),
         genesis: Some(configuration.clone()),
         configurations: vec![ConfigurationStatus {
             from_slot: 1,

@@ -62,7 +62,7 @@ impl MaintenanceManager {
             let expired = self
                 .timers
                 .lock()
-                .expired(self.clock.now(), &permits, |node| status.member(node.0).is_some());
+                .expired(self.clock.now(), &permits, |node| status.member(node).is_some());
             for (change, reason) in expired {
                 self.end(change, reason).await?;
             }

@@ -315,11 +315,11 @@ impl MaintenanceManager {
 
 /// Adds what this node's status in one log says about `node`.
 fn observe_log(observations: &mut NodeObservations, node: NodeId, log: &str, status: &NodeStatus) {
-    if status.votes(node.0) {
+    if status.votes(node) {
         observations.voting_in.insert(log.to_owned());
     } else if commits_on_reserve(status) {
         let members = status.members.iter().map(|member| member.node);
-        let full = members.filter(|node| status.can_use_reserve(*node)).map(NodeId);
+        let full = members.filter(|node| status.can_use_reserve(*node));
         observations.on_reserve.insert(log.to_owned(), full.collect());
     }
 }

@@ -65,7 +65,7 @@ impl RecoveryService {
     async fn poll_members(self: &Arc<Self>, answered: &mut BTreeMap<NodeId, (u64, Option<Instant>)>) {
         let (status, now) = (self.logs.default.status(), Instant::now());
         let connected = status.members.iter().filter(|member| member.connected);
-        let mut due = BTreeMap::from_iter(connected.map(|member| (NodeId(member.node), member.incarnation)));
+        let mut due = BTreeMap::from_iter(connected.map(|member| (member.node, member.incarnation)));
         answered.retain(|node, (disk, again)| due.get(node) == Some(disk) && again.is_none_or(|again| now < again));
         due.retain(|node, _| !answered.contains_key(node));
         for (node, data) in self.fetch_fenced_data(due.keys().copied()).await {

@@ -70,7 +70,7 @@ impl RecoveryService {
 
     /// Fails on a removed node, whose calls the members would refuse. The command then tries its next endpoint.
     fn ensure_member(&self) -> Result<(), ExecutionError> {
-        let me = NodeId(self.logs.default.status().node);
+        let me = self.logs.default.status().node;
         let is_member = self.cluster()?.member(me).is_some();
         is_member.then_some(()).ok_or(ExecutionError::Removed)
     }

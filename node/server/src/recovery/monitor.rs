@@ -125,7 +125,7 @@ impl GenerationMonitor {
             let status = self.logs.default.status();
             let is_reached = |region: &str| {
                 let mut members = status.members.iter().filter(|member| member.region == region);
-                members.any(|member| member.node == status.node || transport.is_connected(NodeId(member.node)))
+                members.any(|member| member.node == status.node || transport.is_connected(member.node))
             };
             status.newest().is_some() && status.members.iter().all(|member| is_reached(&member.region))
         };

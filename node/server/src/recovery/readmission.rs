@@ -67,7 +67,7 @@ impl RecoveryService {
         let running = trusted
             .iter()
             .copied()
-            .filter(|node| *node == self.logs.me || cluster.votes(node.0));
+            .filter(|node| *node == self.logs.me || cluster.votes(*node));
         (running.min_by_key(|node| *node != self.logs.me))
             .ok_or_else(|| ExecutionError::NoTrustedSurvivor(fenced.name.clone()))
     }

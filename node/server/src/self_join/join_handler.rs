@@ -102,7 +102,7 @@ impl JoinHandler {
         let mut history = self.history.lock();
         let status = self.logs.default.status();
         let members = status.newest_members();
-        let has_started = |node: NodeId| status.member(node.0).is_some_and(|member| member.started == Some(true));
+        let has_started = |node: NodeId| status.member(node).is_some_and(|member| member.started == Some(true));
         history.update(self.clock.now(), members, status.is_current(), has_started);
         history
     }
@@ -144,7 +144,7 @@ impl JoinHandler {
         }
         let status = self.logs.default.status();
         let genesis = status.genesis.clone().ok_or(JoinError::Starting)?;
-        let is_connected = status.member(node.0).is_some_and(|known| known.connected);
+        let is_connected = status.member(node).is_some_and(|known| known.connected);
         let request = JoinRequest { member, is_connected };
         let Admission { next, is_new } = join::admit(&view, &request, &self.updated_history())?;
         if let Some(reason) = self.others.host_name_conflict(next.members()) {

@@ -129,7 +129,7 @@ async fn poll(check: Arc<ServingCheck>, rows: Vec<Keyspace>) -> Decisions {
 
     let is_outdated = |member: &Member| {
         let peer = status
-            .member(member.node.0)
+            .member(member.node)
             .filter(|peer| peer.connected && peer.node != status.node);
         peer.and_then(|peer| peer.spoke)
             .is_some_and(|version| version < calls::Serving::SINCE)

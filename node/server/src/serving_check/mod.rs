@@ -83,7 +83,7 @@ impl ServingCheck {
         mut members: BTreeMap<NodeId, Member>,
     ) -> BTreeMap<NodeId, BTreeMap<u64, ServingReport>> {
         let (status, caller) = (self.logs.default.status(), &self.logs.caller);
-        members.retain(|node, _| status.member(node.0).is_some_and(|member| member.connected));
+        members.retain(|node, _| status.member(*node).is_some_and(|member| member.connected));
 
         let mut responses = caller.gather(&caller.peers(members.values()), calls::Serving(query.clone()));
         let mut reports = BTreeMap::from([(self.settings.node, self.report(query).await)]);
@@ -163,7 +163,7 @@ impl ServingCheck {
         // A new member that is down is a risk in the move's assessment, and releases before 0.4 send no reports.
         let status = self.logs.default.status();
         let is_silent = |member: &&Member| {
-            let version = status.member(member.node.0).and_then(|known| known.wire_version);
+            let version = status.member(member.node).and_then(|known| known.wire_version);
             let is_new = present.member(member.node).is_none();
             is_new && version >= Some(calls::Serving::SINCE) && !reports.contains_key(&member.node)
         };

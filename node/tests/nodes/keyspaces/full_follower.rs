@@ -2,6 +2,7 @@
 
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::{AuthDisableRequest, DeleteRangeRequest, RangeRequest};
+use quorum::NodeId;
 use status::{Abstention, NodeStatus};
 use tonic::{Code, Request};
 
@@ -68,7 +69,7 @@ async fn a_request_is_not_denied_because_of_an_auth_change_that_the_node_has_mis
     let token = enable_auth(full.channel()).await;
     leave_free(&mut disk, FREE_BYTES);
     let has_stopped_voting =
-        async || (healthy.status().await?.abstention(3) == Some(Abstention::DiskFull)).then_some(());
+        async || (healthy.status().await?.abstention(NodeId(3)) == Some(Abstention::DiskFull)).then_some(());
     cluster.until("the disk is full", has_stopped_voting).await;
     retry_until_ok(&cluster, async || {
         let mut disable = Request::new(AuthDisableRequest {});

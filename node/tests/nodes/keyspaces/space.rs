@@ -405,7 +405,7 @@ async fn puts_do_not_use_the_reserve_of_a_node_that_only_elections_need() {
     let await_leader = async |leaders: &[u64]| {
         retry_until_ok(&cluster, async || {
             match full.status().await.unwrap_or_default().leader {
-                Some(leader) if leaders.contains(&leader) => Ok(()),
+                Some(leader) if leaders.contains(&leader.0) => Ok(()),
                 other => Err(Status::unavailable(format!("the leader is {other:?}"))),
             }
         })

@@ -4,6 +4,7 @@ use std::fs;
 use std::sync::Arc;
 
 use layout::certs::{CertificateAuthority, CertificateFiles};
+use quorum::NodeId;
 use rustls::ClientConfig;
 use tonic::Status;
 
@@ -329,7 +330,7 @@ async fn a_keyspace_moves_only_to_nodes_that_have_its_ca() {
     let is_connected = |status: &status::NodeStatus| {
         [1, 3]
             .iter()
-            .all(|node| status.member(*node).is_some_and(|member| member.connected))
+            .all(|node| status.member(NodeId(*node)).is_some_and(|member| member.connected))
     };
     cluster
         .await_status(1, "the replica reaches all nodes", is_connected)

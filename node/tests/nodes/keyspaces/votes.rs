@@ -1,6 +1,7 @@
 //! Health is based on votes: a node that responds but does not vote counts as unavailable, on every page and in every
 //! command.
 
+use quorum::NodeId;
 use serde_json::Value;
 use status::Abstention;
 use tonic::Status;
@@ -122,7 +123,7 @@ async fn a_node_whose_disk_hangs_counts_as_unavailable() {
     retry_until_ok(&cluster, async || {
         put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
         let status = cluster.members[2].status().await.expect("it runs");
-        let hangs = status.abstention(1) == Some(Abstention::DiskHangs);
+        let hangs = status.abstention(NodeId(1)) == Some(Abstention::DiskHangs);
         hangs
             .then_some(())
             .ok_or_else(|| Status::unavailable(format!("{status:?}")))

@@ -109,7 +109,7 @@ async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
     // The first chunk must arrive well before the transfer times out.
     limit_bandwidth(200_000);
     cluster.members[2].start(false);
-    let is_catching_up = |status: NodeStatus| status.abstention(3) == Some(Abstention::CatchingUp);
+    let is_catching_up = |status: NodeStatus| status.abstention(NodeId(3)) == Some(Abstention::CatchingUp);
     eventually(&cluster, "a member that catches up", async || {
         let has_begun = status_in(&cluster.members[2], "").await.catching_up.is_some();
         has_begun && is_catching_up(status_in(&cluster.members[0], "").await)

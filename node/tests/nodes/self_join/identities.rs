@@ -1,6 +1,7 @@
 //! A node's identity across lost disks, unresponsive peers and frozen processes that resume.
 
 use proto::etcdserverpb::RangeRequest;
+use quorum::NodeId;
 use rustix::process::Signal;
 
 use super::{SELF_JOIN_SETTINGS, await_voter, eventually, status_in};
@@ -124,7 +125,7 @@ async fn a_demotion_outlasts_a_lost_disk_and_a_member_that_was_removed_votes_aga
     await_voter(&cluster, 3, 2).await;
 
     run_ok(&cluster, &[&["member", "demote", "n3"], &accept[..]].concat()).await;
-    let incarnation = |status: status::NodeStatus| status.member(3).map(|member| member.incarnation);
+    let incarnation = |status: status::NodeStatus| status.member(NodeId(3)).map(|member| member.incarnation);
     let before = incarnation(status_in(&cluster.members[0], "").await);
     wipe(&mut cluster.members[2]);
     cluster.members[2].start(false);
@@ -134,5 +135,11 @@ async fn a_demotion_outlasts_a_lost_disk_and_a_member_that_was_removed_votes_aga
     })
     .await;
     assert!(!third.data().join("promotion").exists(), "it would undo the demotion");
-    assert!(!status_in(third, "").await.member(3).expect("it is a member").voter);
+    assert!(
+        !status_in(third, "")
+            .await
+            .member(NodeId(3))
+            .expect("it is a member")
+            .voter
+    );
 }

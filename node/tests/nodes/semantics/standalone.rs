@@ -68,9 +68,9 @@ impl StandaloneNode {
             members: vec![member],
         };
         let status = NodeStatus {
-            node: 1,
+            node: NodeId(1),
             role: status::Role::Leader,
-            leader: Some(BALLOT.leader.0),
+            leader: Some(BALLOT.leader),
             ballot_round: BALLOT.round,
             healthy: true,
             recovered: true,

@@ -246,7 +246,7 @@ impl Drills {
         // Wait until the node is fetching a snapshot. `catching_up` cannot show this, because it is set only after the
         // first chunk has arrived, and this snapshot may have only one. Instead, wait until the node knows of chosen
         // slots but has applied none. All its peers have trimmed those slots, so it needs a snapshot.
-        let is_fetching = |status: &NodeStatus| status.node == behind.0 && status.applied == 0 && status.lag() > 0;
+        let is_fetching = |status: &NodeStatus| status.node == behind && status.applied == 0 && status.lag() > 0;
         if !self.await_statuses(|statuses| statuses.iter().any(is_fetching)).await {
             let text = format!("node {behind} fetches no snapshot within {RECOVERY_TIMEOUT:?}");
             return Err(DrillError::Violated(Violation::new(AUTOMATIC_RECOVERY, text)));
@@ -286,7 +286,7 @@ impl Drills {
         let (cluster, begun) = (&self.context.cluster, Instant::now());
         while begun.elapsed() < RECOVERY_TIMEOUT {
             if let Some(leader) = leader(&cluster.client_statuses().await)
-                && let Some(mut link) = Connection::open(leader.node, cluster.port(NodeId(leader.node))).await
+                && let Some(mut link) = Connection::open(leader.node.0, cluster.port(leader.node)).await
             {
                 let is_acknowledged = match value {
                     Some(value) => link.put_bytes(BALLAST_KEY, value).await,
@@ -320,7 +320,7 @@ impl Drills {
     /// Returns the newest incarnation of a node that any node knows. Each admission raises it.
     async fn incarnation(&self, node: NodeId) -> Option<u64> {
         let statuses = self.context.cluster.statuses().await;
-        let known = statuses.iter().filter_map(|status| status.member(node.0));
+        let known = statuses.iter().filter_map(|status| status.member(node));
         known.map(|member| member.incarnation).max()
     }
 
@@ -365,8 +365,8 @@ impl Drills {
             let now = revision().await;
             first = first.or(now);
             if !has_written_default && let Some(leader) = leader(&cluster.statuses().await) {
-                let port = cluster.process(NodeId(leader.node)).member.clients;
-                if let Some(mut link) = Connection::open(leader.node, port).await {
+                let port = cluster.process(leader.node).member.clients;
+                if let Some(mut link) = Connection::open(leader.node.0, port).await {
                     has_written_default = link.add_key("drill").await.is_some();
                 }
             }

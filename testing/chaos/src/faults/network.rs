@@ -169,7 +169,7 @@ impl NetworkFaults {
         if self.random.chance(400)
             && let Some(leader) = leader(&self.context.cluster.client_statuses().await)
         {
-            return NodeId(leader.node);
+            return leader.node;
         }
         let nodes = self.nodes();
         *self.random.pick(&nodes)

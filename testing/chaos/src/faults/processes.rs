@@ -165,7 +165,7 @@ impl ProcessFaults {
     /// Returns the leader if `leads` is set and there is one, and otherwise a random node. The node is always up.
     async fn victim(&mut self, leads: bool) -> Option<NodeId> {
         if leads && let Some(leader) = leader(&self.context.cluster.client_statuses().await) {
-            return Some(NodeId(leader.node)).filter(|node| self.context.cluster.process(*node).state == NodeState::Up);
+            return Some(leader.node).filter(|node| self.context.cluster.process(*node).state == NodeState::Up);
         }
         let up = self.context.cluster.nodes_in(&[NodeState::Up]);
         (!up.is_empty()).then(|| *self.random.pick(&up))

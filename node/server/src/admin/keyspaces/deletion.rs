@@ -112,7 +112,7 @@ impl KeyspaceAdmin {
             let known = self.catalogue.present.keyspaces().unwrap_or_default();
             let row = known.catalogue.get(&row.name).unwrap_or(row);
             check_deletion(row, &status.active_configurations(), members, status.sealed, |node| {
-                status.votes(node.0)
+                status.votes(node)
             })
         };
         let reversible = log.wait_for_status(|status| check(status).is_ok());
@@ -290,7 +290,7 @@ fn lost_with_region(row: &Keyspace, cluster: &NodeStatus) -> Option<String> {
     let newest = row.newest()?;
     let is_away = |index: u8| {
         let member = &newest.members()[usize::from(index)];
-        let known = cluster.member(member.node.0);
+        let known = cluster.member(member.node);
         known.is_none_or(|known| !known.connected)
     };
     let is_lost = |hazard: &DurabilityHazard| hazard.unit.members.iter().all(is_away);

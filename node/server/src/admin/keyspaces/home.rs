@@ -7,7 +7,7 @@ use base::random::random_u64;
 use control::assessment::assess_creation;
 use engine::capacity::admit_keyspace;
 use engine::peer_versions;
-use quorum::{Configuration, Epoch, Member, NodeId, Proposal};
+use quorum::{Configuration, Epoch, Member, Proposal};
 use resources::limits::{MAX_CONCURRENT_OPENS, check_keyspace_limits};
 use settings::keyspace::{DEFAULT, check_name};
 use settings::restored::RESTORE_EPOCH;
@@ -85,7 +85,7 @@ impl KeyspaceAdmin {
             ))
         })?;
         let down = status.members.iter().filter(|member| !member.connected);
-        let assessment = assess_creation(&name, &genesis, &down.map(|member| NodeId(member.node)).collect());
+        let assessment = assess_creation(&name, &genesis, &down.map(|member| member.node).collect());
         assessment.admit(&[]).map_err(|refusal| {
             KeyspaceError::temporary(format!(
                 "{refusal}, so it is not created. Start the nodes that are down, or choose --regions or a --system \

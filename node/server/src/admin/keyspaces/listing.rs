@@ -178,7 +178,7 @@ fn add_pending_changes(
             return;
         }
     };
-    shown.awaited = members::awaited(newest, &target).iter().map(|node| node.0).collect();
+    shown.awaited = members::awaited(newest, &target);
     let changes = target.member_changes(newest).into_iter().map(|(member, fates)| {
         let fates: Vec<String> = fates.iter().map(ToString::to_string).collect();
         format!("{} {}", member.name, fates.join(" and "))

@@ -66,8 +66,8 @@ impl KeyspaceAdmin {
         let status = self.default.requests.status();
         let voters = newest.members().iter().filter(|member| member.role.votes());
         let connected = voters.filter_map(|member| {
-            let known = status.member(member.node.0).filter(|known| known.connected)?;
-            let is_full = status.abstention(member.node.0) == Some(Abstention::DiskFull);
+            let known = status.member(member.node).filter(|known| known.connected)?;
+            let is_full = status.abstention(member.node) == Some(Abstention::DiskFull);
             Some((is_full, known.round_trip_ms.unwrap_or(f64::MAX), member))
         });
         let mut connected: Vec<_> = connected.collect();
@@ -81,7 +81,7 @@ impl KeyspaceAdmin {
         let mut sources = self.replicas(row);
         if let (Some(newest), Some(caller)) = (row.newest(), &self.catalogue.caller) {
             let status = self.default.requests.status();
-            let is_removed_voter = |member: &&Member| member.role.votes() && status.member(member.node.0).is_none();
+            let is_removed_voter = |member: &&Member| member.role.votes() && status.member(member.node).is_none();
             sources.extend(caller.peers(newest.members().iter().filter(is_removed_voter)));
         }
         sources
@@ -147,7 +147,7 @@ impl KeyspaceAdmin {
     }
 
     fn wire_version(&self, node: NodeId) -> Option<u16> {
-        self.default.requests.status().member(node.0)?.wire_version
+        self.default.requests.status().member(node)?.wire_version
     }
 
     /// Executes a request of `actor` that the node `via` has forwarded. It is never forwarded again.

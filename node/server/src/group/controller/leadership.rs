@@ -144,7 +144,8 @@ impl LeadershipExecutor {
 
     fn with_view<T>(&self, decide: impl FnOnce(&LeadershipView) -> T) -> T {
         let (status, keyspaces) = (self.requests.status(), self.reader.keyspaces());
-        let (node, home) = (NodeId(status.node), self.settings.home(&keyspaces.home));
+        let node = status.node;
+        let home = self.settings.home(&keyspaces.home);
         let condition = NodeCondition {
             speed: self.speed(&status, home),
             is_removed: self.default.as_ref().is_some_and(|default| {
@@ -167,7 +168,7 @@ impl LeadershipExecutor {
             region: status.member(status.node).map_or(&status.region, |me| &me.region),
             configured_reluctance: self.settings.reluctance,
             condition,
-            leader: status.leader.filter(|_| status.healthy).map(NodeId),
+            leader: status.leader.filter(|_| status.healthy),
             home,
             members: status
                 .configurations
@@ -201,7 +202,7 @@ impl LeadershipExecutor {
     /// Returns `member` as a candidate, unless it cannot lead, may stop soon, is slow, or does not report its delay.
     fn candidate(&self, status: &NodeStatus, member: &Member, home: &str) -> Option<Candidate> {
         let report = self.monitor.peer(member.node).filter(|report| !report.slow)?;
-        let known = status.member(member.node.0)?;
+        let known = status.member(member.node)?;
         let round_trip = self.transport.min_round_trip(member.node)?;
         (member.role.leads() && status.votes(known.node) && !known.on_leave).then(|| Candidate {
             node: member.node,

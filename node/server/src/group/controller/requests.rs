@@ -140,7 +140,7 @@ impl ActionExecutor {
             Purpose::Goal { reason, lost } => {
                 self.metrics.count_change(reason);
                 let from = status.newest().map(|newest| newest.configuration.system.to_string());
-                let lost = status.names_of(&numbers(&lost));
+                let lost = status.names_of(&lost);
                 if reason == ChangeReason::NodesLost {
                     warn!(%epoch, %reason, lost, from, to, "quorum system adapted to lost nodes");
                 } else {
@@ -156,12 +156,12 @@ impl ActionExecutor {
 
     /// Stores a report in the log, and logs how it differs from the previous one.
     async fn store_report(&self, report: GoalReport) -> Result<(), ActionError> {
-        let (status, lost, problem) = (self.requests.status(), numbers(&report.lost), report.problem.clone());
+        let (status, lost, problem) = (self.requests.status(), report.lost.clone(), report.problem.clone());
         self.propose(&self.requests, GoalCommand::Report(report).encode())
             .await?;
         let previous = status.goal.as_ref();
         let previously_lost = previous.map_or(&[][..], |goal| &goal.lost);
-        let only_in = |these: &[u64], others: &[u64]| {
+        let only_in = |these: &[NodeId], others: &[NodeId]| {
             let mut nodes = these.to_vec();
             // A lost node that was removed is not back.
             nodes.retain(|node| status.member(*node).is_some() && !others.contains(node));
@@ -185,12 +185,8 @@ fn describe_purpose(purpose: &Purpose, status: &NodeStatus) -> String {
         Purpose::Members { .. } => "the members follow the cluster and the placement".to_owned(),
         Purpose::Goal { reason, lost } => match reason {
             ChangeReason::Goal => "the quorum system follows the survival goal".to_owned(),
-            ChangeReason::NodesLost => format!("nodes are lost: {}", status.names_of(&numbers(lost))),
+            ChangeReason::NodesLost => format!("nodes are lost: {}", status.names_of(lost)),
             ChangeReason::NodesBack => "lost nodes are back".to_owned(),
         },
     }
-}
-
-fn numbers(nodes: &[NodeId]) -> Vec<u64> {
-    nodes.iter().map(|node| node.0).collect()
 }

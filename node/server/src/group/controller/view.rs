@@ -72,9 +72,9 @@ impl ViewBuilder {
     /// Returns the newest configuration and the row of a keyspace that has no leader that can update the catalogue.
     pub(super) fn follower_view(&mut self, status: &NodeStatus) -> Option<(&Configuration, Keyspace)> {
         let default = self.default.as_ref()?;
-        let leader = status.leader.filter(|_| status.can_commit()).map(NodeId);
+        let leader = status.leader.filter(|_| status.can_commit());
         let cluster = newest(&mut self.cluster, &default.requests.status());
-        if !records_for_leader(NodeId(status.node), leader, cluster) {
+        if !records_for_leader(status.node, leader, cluster) {
             return None;
         }
         let keyspaces = default.state.keyspaces()?;
@@ -112,10 +112,10 @@ impl ViewBuilder {
         };
         let mut in_maintenance = nodes_where(status, |member| member.on_leave);
         if let Some(permits) = self.default_state.permits() {
-            in_maintenance.extend(permits.nodes.keys().filter(|node| status.member(node.0).is_some()));
+            in_maintenance.extend(permits.nodes.keys().filter(|node| status.member(**node).is_some()));
         }
         Some(step(&LeaderView {
-            node: NodeId(status.node),
+            node: status.node,
             present: newest(&mut self.present, status)?,
             is_changing: status.is_changing(),
             voting: voting(status, self.settings.timing.election_timeout),
@@ -140,7 +140,7 @@ fn newest<'a>(cached: &'a mut Option<Configuration>, status: &NodeStatus) -> Opt
 
 fn nodes_where(status: &NodeStatus, is_included: impl Fn(&MemberStatus) -> bool) -> BTreeSet<NodeId> {
     let members = status.members.iter().filter(|member| is_included(member));
-    members.map(|member| NodeId(member.node)).collect()
+    members.map(|member| member.node).collect()
 }
 
 /// Returns the members that vote, as the leader with this status sees it.
@@ -166,14 +166,14 @@ mod tests {
             (true, 0, Some(Abstention::DiskFull), false),
         ] {
             let status = NodeStatus {
-                node: 1,
+                node: NodeId(1),
                 members: vec![MemberStatus {
-                    node: 2,
+                    node: NodeId(2),
                     connected,
                     silent_for: Some(Duration::from_millis(silent_ms)),
                     ..MemberStatus::default()
                 }],
-                abstaining: abstention.map(|reason| (2, reason)).into_iter().collect(),
+                abstaining: abstention.map(|reason| (NodeId(2), reason)).into_iter().collect(),
                 ..NodeStatus::default()
             };
             let votes = voting(&status, Duration::from_secs(1)).contains(&NodeId(2));

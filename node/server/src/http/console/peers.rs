@@ -113,11 +113,11 @@ impl PeerStatusCache {
 fn fetch_all(own: &NodeStatus, endpoint: &str, places: &AdminAddresses, connected: bool) -> Vec<PeerStatus> {
     let Some(newest) = own.newest() else { return Vec::new() };
     let members = &newest.configuration.members;
-    let Some(me) = members.iter().find(|member| member.node.0 == own.node) else {
+    let Some(me) = members.iter().find(|member| member.node == own.node) else {
         return Vec::new();
     };
     let reached = |member: &&Member| {
-        let known = own.member(member.node.0);
+        let known = own.member(member.node);
         member.node != me.node && known.is_some_and(|known| known.connected == connected)
     };
     std::thread::scope(|scope| {
@@ -151,7 +151,7 @@ fn fetch_all(own: &NodeStatus, endpoint: &str, places: &AdminAddresses, connecte
 /// Fetches the status at `endpoint`. Returns `None` unless the response comes from `node` of `cluster`.
 fn read(endpoint: &str, cluster: u64, node: NodeId) -> Option<PeerStatus> {
     let page = parse(endpoint, &get(endpoint, "/v1/status", REQUEST_TIMEOUT).ok()?)?;
-    (page.status.cluster_id == cluster && page.status.node == node.0).then_some(page)
+    (page.status.cluster_id == cluster && page.status.node == node).then_some(page)
 }
 
 fn parse(endpoint: &str, text: &str) -> Option<PeerStatus> {
@@ -181,7 +181,7 @@ mod tests {
     /// Returns the status JSON of a node whose build does not report the last commit.
     fn text(node: u64) -> String {
         let status = NodeStatus {
-            node,
+            node: NodeId(node),
             ..NodeStatus::default()
         };
         let mut text = serde_json::to_value(status).expect("plain data");
@@ -234,9 +234,9 @@ mod tests {
             );
         }
         let own = NodeStatus {
-            node: 1,
+            node: NodeId(1),
             members: vec![MemberStatus {
-                node: 2,
+                node: NodeId(2),
                 connected: true,
                 ..MemberStatus::default()
             }],

@@ -29,7 +29,7 @@ use crate::http::AdminState;
 struct ClusterResponse {
     cluster: String,
     /// The node that responds.
-    node: u64,
+    node: NodeId,
     /// The state of all keyspaces; `None` while this node cannot judge them.
     verdict: Option<Verdict>,
     /// Whether writes and elections work, the losses that the cluster can still survive, and the nodes that are down.
@@ -47,7 +47,7 @@ struct ClusterResponse {
     /// The next quorum system, during a configuration change.
     next_system: Option<String>,
     epoch: u64,
-    leader: Option<u64>,
+    leader: Option<NodeId>,
     last_commit: Option<LastCommit>,
     regions: Vec<String>,
     /// The round-trip times between regions in milliseconds, as a matrix in the order of `regions`. The diagonal has
@@ -65,7 +65,7 @@ struct ClusterResponse {
 /// A member, described by the configuration and by its own status.
 #[derive(Serialize)]
 struct MemberView {
-    node: u64,
+    node: NodeId,
     name: String,
     region: String,
     zone: String,
@@ -92,7 +92,7 @@ struct MemberSelfReport {
     draining: bool,
     /// Whether the node avoids leadership because it is much slower than a peer.
     slow: bool,
-    handing_over: Option<u64>,
+    handing_over: Option<NodeId>,
     disk: DiskStatus,
     /// The node's memory budget and its use. Older versions do not report it.
     memory: Option<MemoryStatus>,
@@ -183,7 +183,7 @@ impl ClusterSurvey {
         let newest = statuses
             .filter(|status| status.leader.is_some())
             .max_by_key(|status| (status.ballot_round, status.leader == Some(status.node)));
-        newest.and_then(|status| status.leader).map(NodeId)
+        newest.and_then(|status| status.leader)
     }
 
     fn view(self, admin_state: &AdminState, mut verdict: Option<Verdict>) -> ClusterResponse {
@@ -209,19 +209,19 @@ impl ClusterSurvey {
         let mut members: Vec<&Member> = self.live.newest().members().iter().collect();
         members.sort_by_key(|member| regions.iter().position(|region| *region == member.region));
         let seen = members.into_iter().map(|member| MemberView {
-            node: member.node.0,
+            node: member.node,
             name: member.name.clone(),
             region: member.region.clone(),
             zone: member.zone.clone(),
             part: member.role,
             up: !now.down.contains(&member.node),
-            running: running.nodes.iter().any(|(_, status)| status.node == member.node.0),
+            running: running.nodes.iter().any(|(_, status)| status.node == member.node),
             abstains: now.abstention(member.node).map(|reason| reason.to_string()),
             on_leave: now.in_maintenance.contains(&member.node),
             page: self
                 .statuses
                 .iter()
-                .find(|page| page.status.node == member.node.0)
+                .find(|page| page.status.node == member.node)
                 .map(own_status),
         });
         ClusterResponse {
@@ -243,9 +243,9 @@ impl ClusterSurvey {
             last_commit: self
                 .statuses
                 .iter()
-                .filter(|page| Some(NodeId(page.status.node)) == leader)
+                .filter(|page| Some(page.status.node) == leader)
                 .find_map(|page| page.last_commit.clone()),
-            leader: leader.map(|leader| leader.0),
+            leader,
             members: seen.collect(),
             round_trips_ms: (round_trips.into_iter())
                 .map(|row| row.into_iter().map(millis).collect())

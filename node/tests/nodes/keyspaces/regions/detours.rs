@@ -86,7 +86,7 @@ async fn keyspaces_without_a_common_forwarder_both_keep_working() {
             let is_connected = async || {
                 put_with_retry(&cluster, port, put("key", "detour")).await;
                 let status: NodeStatus = serde_json::from_str(&cluster.members[index].get(&path).await?).ok()?;
-                (status.leader == Some(1) && status.member(peer)?.connected).then_some(())
+                (status.leader == Some(NodeId(1)) && status.member(NodeId(peer))?.connected).then_some(())
             };
             cluster.until("node 2 follows node 1", is_connected).await;
         }

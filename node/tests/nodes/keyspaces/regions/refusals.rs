@@ -1,5 +1,6 @@
 //! Requests that a placement forbids, and requests at a node without a replica.
 
+use quorum::NodeId;
 use serde_json::{Value, json};
 
 use super::super::{get_with_retry, put_with_retry};
@@ -82,8 +83,9 @@ async fn a_placement_is_checked_enforced_and_managed_from_any_node() {
     ] {
         assert_eq!(regions.request(0, request).await, json!({ "outcome": "done" }));
     }
-    let is_reported =
-        |orders: &status::KeyspaceStatus| orders.remote && orders.write_limit == Some(500) && orders.leader == Some(3);
+    let is_reported = |orders: &status::KeyspaceStatus| {
+        orders.remote && orders.write_limit == Some(500) && orders.leader == Some(NodeId(3))
+    };
     regions
         .await_orders(1, "a replica reports the status", is_reported)
         .await;

@@ -2,6 +2,7 @@
 
 use proto::etcdserverpb::MemberRemoveRequest;
 use proto::etcdserverpb::cluster_client::ClusterClient;
+use quorum::NodeId;
 use serde_json::json;
 use tonic::Code;
 
@@ -25,7 +26,7 @@ async fn etcd_removes_a_node_only_when_its_machine_may_be_destroyed() {
     let is_voter = async || {
         synod(cluster, &words("member promote n4 --wait 3s")).await;
         let status = cluster.members[0].status().await?;
-        (status.member(4)?.voter && !status.is_changing()).then_some(())
+        (status.member(NodeId(4))?.voter && !status.is_changing()).then_some(())
     };
     cluster.until("n4 votes in default", is_voter).await;
 
@@ -131,7 +132,7 @@ async fn a_keyspace_whose_only_voter_was_removed_is_blocked_until_it_gets_anothe
 
     // The removed leader does not learn of this promotion.
     synod(cluster, &words("member promote n5 --accept-risk one-region --wait 5s")).await;
-    let is_voter = |status: &status::NodeStatus| status.member(5).is_some_and(|member| member.voter);
+    let is_voter = |status: &status::NodeStatus| status.member(NodeId(5)).is_some_and(|member| member.voter);
     cluster.await_status(0, "n5 votes in default", is_voter).await;
     let orders = regions
         .await_orders(0, "a replica responds", |orders| orders.unserved.is_none())

@@ -30,7 +30,7 @@ impl Drills {
             killed.push(node);
             let is_noticed = |status: &NodeStatus| {
                 let lost = status.goal.iter().flat_map(|goal| &goal.lost);
-                !status.is_changing() && lost.copied().any(|lost| lost == node.0)
+                !status.is_changing() && lost.copied().any(|lost| lost == node)
             };
             if !self
                 .await_statuses(|statuses| leader(statuses).is_some_and(is_noticed))

@@ -56,7 +56,7 @@ impl Drills {
     }
 
     async fn find_leader(&self) -> Option<NodeId> {
-        leader(&self.context.cluster.client_statuses().await).map(|leader| NodeId(leader.node))
+        leader(&self.context.cluster.client_statuses().await).map(|leader| leader.node)
     }
 
     /// Waits for a lock at the node `paused`, and gets it through `other` before `paused` notices the cancellation.

@@ -226,7 +226,7 @@ impl Drills {
             if let Some(leader) = leader(&self.context.cluster.statuses().await)
                 && let [configuration] = leader.active_configurations().as_slice()
             {
-                return Ok((NodeId(leader.node), configuration.clone()));
+                return Ok((leader.node, configuration.clone()));
             }
             sleep(20 * POLL_INTERVAL).await;
         }

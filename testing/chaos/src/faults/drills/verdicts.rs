@@ -83,7 +83,7 @@ impl Drills {
             if let Some(leader) = leader(&statuses)
                 && let Some(newest) = leader.newest()
                 && self.context.have_keyspaces_followed(&newest.configuration).await
-                && let Some(keyspaces) = cluster.keyspaces_at(NodeId(leader.node)).await
+                && let Some(keyspaces) = cluster.keyspaces_at(leader.node).await
             {
                 let undeleted = keyspaces.into_iter().filter(|keyspace| keyspace.deleted.is_none());
                 return Ok(Inventory {
@@ -142,7 +142,7 @@ impl Drills {
             if cluster
                 .status(node)
                 .await
-                .is_none_or(|status| status.is_in_maintenance(node.0))
+                .is_none_or(|status| status.is_in_maintenance(node))
             {
                 cluster.end_permit(node).await;
             }
