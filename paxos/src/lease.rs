@@ -225,9 +225,11 @@ impl LeaderState {
         let lease = cx.lease()?;
 
         let released_round = self.transfer.released_round();
-        let granted = |follower: &FollowerProgress| follower.contact.granted_after(released_round);
-        let since = self.quorum_since(cx, |follower| {
-            granted(follower).filter(|_| follower.clock_rate.is_within_tolerance(cx))
+        let since = self.quorum_since(cx, |follower: &FollowerProgress| {
+            if !follower.clock_rate.is_within_tolerance(cx) {
+                return None;
+            }
+            follower.contact.granted_after(released_round)
         })?;
 
         let left = (since + lease.holder_duration()).since(cx.now);

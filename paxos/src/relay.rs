@@ -133,9 +133,9 @@ impl Context {
         for (member, region) in members {
             let is_same_group =
                 |(head, _): &&mut (MemberId, Vec<MemberId>)| self.region(*head) == region && shares(*head);
-            match groups.iter_mut().find(is_same_group).filter(|_| shares(member)) {
-                Some((_, others)) => others.push(member),
-                None => groups.push((member, Vec::new())),
+            match groups.iter_mut().find(is_same_group) {
+                Some((_, others)) if shares(member) => others.push(member),
+                _ => groups.push((member, Vec::new())),
             }
         }
         groups

@@ -46,11 +46,14 @@ impl Context {
         let mut left = self.configurations.member_ids();
         self.configurations.retire();
         left.retain(|member| !self.configurations.knows(*member));
+
+        // A node whose disk was replaced stays reachable on the same path.
         for gone in &left {
             if self.configurations.newest().member(gone.node).is_none() {
                 self.paths.forget(gone.node);
             }
         }
+
         let epoch = self.configurations.newest().epoch();
         self.event(Event::ConfigurationRetired {
             epoch,
@@ -90,6 +93,7 @@ impl LeaderState {
             *left -= 1;
             *left > 0
         });
+
         for member in removal_notices.keys().copied().collect::<Vec<_>>() {
             cx.send(member, Message::Retired(message::Retired { epoch }));
         }
@@ -100,12 +104,14 @@ impl LeaderContext<'_> {
     /// R6: returns whether a phase-2 quorum of the newest configuration has durably recorded all earlier slots as
     /// chosen.
     fn is_old_log_durable(&self) -> bool {
-        let (from, newest) = (self.cx.configurations.newest_from(), self.cx.configurations.newest());
+        let from = self.cx.configurations.newest_from();
+        let newest = self.cx.configurations.newest();
         let holds = |prefix: Slot| prefix.next() >= from;
         let kept_by = |member: MemberId, follower: &FollowerProgress| {
             wrong!(RetiredUnkept => return follower.chosen());
             self.watermarks.remembered(member).chosen
         };
+
         let keepers = self
             .leading
             .followers
@@ -118,7 +124,8 @@ impl LeaderContext<'_> {
 
     /// R6: notifies the removed members that they may stop, and the others that the old configuration is retired.
     fn notify_removed(&mut self, left: Vec<MemberId>) {
-        let (me, epoch) = (self.cx.me(), self.cx.configurations.newest().epoch());
+        let me = self.cx.me();
+        let epoch = self.cx.configurations.newest().epoch();
         self.leading.followers.forget(&left);
         self.leading.departures = Departures::default();
 
@@ -143,6 +150,7 @@ impl LeaderContext<'_> {
         if self.leading.transfer.is_in_progress() {
             return true;
         }
+
         let tried = core::mem::replace(&mut self.leading.removals.transfer_attempted, true);
         match successor {
             Some(successor) if !tried => {
@@ -166,6 +174,7 @@ impl Replica {
     pub(crate) fn on_retired(&mut self, epoch: Epoch) {
         let newest = self.cx.configurations.newest().epoch();
         let introduced = self.cx.options.introduced.as_ref().map(Configuration::epoch);
+
         // The sender may not have learned the change that adds this node yet.
         let mut joins_later = introduced.is_some_and(|introduced| introduced > epoch);
         wrong!(JoiningNodeRetired if newest == epoch => joins_later = false);
@@ -174,6 +183,7 @@ impl Replica {
         if needed || !self.reconfiguration.mark_removed(epoch) {
             return;
         }
+
         self.cx.event(Event::MayStop { epoch });
         // This node will learn no more slots, so end all requests instead of letting them wait.
         self.proposals.reject_own(&mut self.cx, RejectionReason::NoLeader);
@@ -217,6 +227,7 @@ impl Replica {
         let me = self.cx.me();
         let left = self.cx.retire();
         let epoch = self.cx.configurations.newest().epoch();
+
         if left.contains(&me) {
             self.on_retired(epoch);
         }

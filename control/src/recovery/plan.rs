@@ -208,13 +208,14 @@ impl<'r> LogReplicas<'r> {
         }
 
         let skips = next.can_skip_revisions && !mutated(ControlMutant::RecoveryReusesRevisions);
+        let skip_revisions_at = if skips { kept.first_uncertain } else { None };
         let installations = self.all.iter().map(|replica| {
             let prefix = self.prefix_sources(replica);
             let installation = Installation {
                 trim: prefix.is_none().then_some(self.chosen.0),
                 trimmed_configurations: prefix.is_none().then(|| self.configurations.clone()),
                 sources: [&prefix.unwrap_or_default()[..], &kept.votes].concat(),
-                skip_revisions_at: kept.first_uncertain.filter(|_| skips).map(|slot| slot.0),
+                skip_revisions_at: skip_revisions_at.map(|slot| slot.0),
                 entries: entries.clone(),
                 configurations: configurations.clone(),
             };
