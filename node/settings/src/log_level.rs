@@ -88,6 +88,13 @@ const RENAMED_MODULES: &[(&str, &str)] = &[
     ),
 ];
 
+/// The former parents of modules that have become crates, outermost first, each with the crate. A directive for such a
+/// parent still covers the crate.
+const FORMER_PARENTS: [(&str, &str); 2] = [
+    ("node_server", "node_archiver"),
+    ("node_server::group", "node_archiver"),
+];
+
 /// A string is not a valid log filter. The message continues a sentence that begins with the name of the setting.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum LogLevelError {
@@ -114,7 +121,11 @@ fn advice(suggestion: Option<&str>) -> String {
 /// Validates a value of `log.level`, and converts it to directives for `tracing_subscriber`.
 pub fn parse(text: &str) -> Result<String, LogLevelError> {
     let given = text.split(',').map(str::trim).filter(|given| !given.is_empty());
-    let mut directives = given.map(directive).collect::<Result<Vec<_>, _>>()?;
+    let given = given.map(directive).collect::<Result<Vec<_>, _>>()?;
+
+    // Of two directives for one target, the later one applies.
+    let mut directives = inherited_directives(&given);
+    directives.extend(given);
     if !directives.iter().any(|directive| is_level(directive)) {
         directives.insert(0, DEFAULT_LEVEL.to_owned());
     }
@@ -175,6 +186,19 @@ fn update_renamed_module(directive: String) -> String {
     updated.unwrap_or(directive)
 }
 
+/// Returns the directives that crates inherit from those for their [`FORMER_PARENTS`].
+fn inherited_directives(directives: &[String]) -> Vec<String> {
+    let mut inherited = Vec::new();
+    for (parent, child) in FORMER_PARENTS {
+        for rest in directives.iter().filter_map(|directive| directive.strip_prefix(parent)) {
+            if rest.is_empty() || rest.starts_with(['=', '[']) {
+                inherited.push(format!("{child}{rest}"));
+            }
+        }
+    }
+    inherited
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -192,7 +216,14 @@ mod tests {
             ("synod=debug", "info,node=debug"),
             ("node::driver::applier=trace", "info,node_engine::driver::applier=trace"),
             ("synod::api::cluster=debug", "info,node_api::services::cluster=debug"),
-            ("node_server::group=debug", "info,node_server::group=debug"),
+            (
+                "node_server::group=debug",
+                "info,node_archiver=debug,node_server::group=debug",
+            ),
+            (
+                "synod::group::archiver=warn,synod::server=debug",
+                "info,node_archiver=debug,node_archiver=warn,node_server=debug",
+            ),
             ("synod::group::archiver::task=debug", "info,node_archiver::task=debug"),
             ("synod::absence=debug", "info,node_server::maintenance=debug"),
             ("synod::maintenance=debug", "info,node_server::maintenance=debug"),
