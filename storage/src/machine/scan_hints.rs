@@ -45,7 +45,7 @@ pub(super) struct ListCount {
     pub(super) is_indexed: bool,
 }
 
-/// A finding of a read. It is valid only if the store was not compacted beyond its revision during the read.
+/// A finding of a read. It is valid only if garbage collection has not passed its revision during the read.
 #[derive(Clone, Debug)]
 pub(super) enum ScanHint {
     Empty(EmptyRange),

@@ -229,8 +229,8 @@ impl<'a, T: Tables> ReadView<'a, T> {
         }
     }
 
-    /// Makes the hints available to other reads. The caller must have checked, after reading, that no revision that it
-    /// has read is compacted.
+    /// Makes the hints available to other reads. The caller must have pinned the revisions that it has read, or have
+    /// checked after reading that none is compacted.
     pub(super) fn publish_hints(&self) {
         let hints = self.hints.take();
         if let Some(index) = self.hint_index().filter(|_| !hints.is_empty()) {

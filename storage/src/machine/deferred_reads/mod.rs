@@ -162,8 +162,13 @@ impl<T: Tables> Reader<T> {
 
         let now = self.revision();
         let revision = range.read_revision(now.0, **pin)?;
+        let view = self.view(now.0, wanted);
         page.clear();
-        Ok((range.read_into(&self.view(now.0, wanted), revision, page)?, now))
+        let summary = range.read_into(&view, revision, page)?;
+
+        // Without the hints, each later page may have to count the rest of the range.
+        view.publish_hints();
+        Ok((summary, now))
     }
 
     /// Reads the keys that the reply of a command lacks. Fails as [`Reader::page_while`] does.

@@ -204,3 +204,26 @@ fn a_pinned_revision_stays_readable_until_the_pin_is_dropped() {
     collect_garbage(&machine);
     assert_eq!(machine.reader().collected_revision(), revision);
 }
+
+#[test]
+fn a_pinned_page_records_the_count_for_the_next_page() {
+    let mut machine = StateMachine::open(MemoryTables::new(), 1 << 10).unwrap();
+    let puts = ["a", "b", "c"].map(|key| put(key.into(), 1));
+    apply(&mut machine, &Command::Txn(txn(puts.into())));
+    let first_page = Range {
+        key: "a".into(),
+        range_end: "z".into(),
+        limit: 1,
+        revision: machine.progress().revision.0,
+        ..Range::default()
+    };
+
+    let reader = machine.reader();
+    let mut found: Vec<KeyValue> = Vec::new();
+    let read = reader.page_pinned(&first_page, &ReadPin::default(), &mut found, &|| true);
+    assert_eq!(read.unwrap().0.count, 3);
+
+    let index = &reader.shared().key_counts;
+    let next_page = index.earlier_count(b"a\0", b"z", first_page.revision);
+    assert_eq!(next_page.map(|page| page.count), Some(2));
+}
