@@ -7,6 +7,11 @@ use tonic::metadata::MetadataMap;
 
 use crate::headers::find_header;
 
+const TIMEOUT_HEADER: &str = "grpc-timeout";
+
+/// The largest number in that header.
+const MAX_TIMEOUT_VALUE: u128 = 99_999_999;
+
 /// No request can be served faster than this, so a shorter timeout counts as expired.
 const MIN_TIMEOUT: Duration = Duration::from_micros(10);
 
@@ -29,8 +34,16 @@ pub(super) fn client_timeout(metadata: &MetadataMap) -> Option<Duration> {
     Some(limit - margin)
 }
 
+/// X3: shortens the client's timeout, if it set one, by the time that its request has `waited`.
+pub(super) fn deduct_wait(metadata: &mut MetadataMap, waited: Duration) {
+    if let Some(limit) = timeout_in(metadata.as_ref()) {
+        let millis = limit.saturating_sub(waited).as_millis().min(MAX_TIMEOUT_VALUE);
+        metadata.insert(TIMEOUT_HEADER, format!("{millis}m").parse().expect("ASCII"));
+    }
+}
+
 fn timeout_in(headers: &HeaderMap) -> Option<Duration> {
-    parse(find_header(headers, "grpc-timeout")?.to_str().ok()?)
+    parse(find_header(headers, TIMEOUT_HEADER)?.to_str().ok()?)
 }
 
 /// Parses gRPC's timeout format: up to eight digits and a unit.
@@ -82,6 +95,23 @@ mod tests {
             assert_eq!(is_expired(&headers), over, "{limit}");
         }
         assert!(!is_expired(&HeaderMap::new()));
+    }
+
+    #[test]
+    fn a_wait_shortens_only_a_timeout_that_the_client_has_set() {
+        let left_after = |limit: Option<&str>, seconds| {
+            let mut metadata = MetadataMap::new();
+            if let Some(limit) = limit {
+                metadata.insert(TIMEOUT_HEADER, limit.parse().expect("ASCII"));
+            }
+            deduct_wait(&mut metadata, Duration::from_secs(seconds));
+            timeout_in(metadata.as_ref()).map(|left| left.as_millis())
+        };
+
+        assert_eq!(left_after(Some("5S"), 2), Some(3000));
+        assert_eq!(left_after(Some("5S"), 6), Some(0));
+        assert_eq!(left_after(Some("100H"), 2), Some(MAX_TIMEOUT_VALUE));
+        assert_eq!(left_after(None, 2), None);
     }
 
     #[test]

@@ -10,6 +10,8 @@ use futures_util::stream::FuturesUnordered;
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::*;
+use storage::machine::Command;
+use storage::machine::auth::AuthChange;
 use tokio::time::sleep;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -228,6 +230,34 @@ async fn parallel_changes_of_users_and_concurrent_writes_succeed_on_all_nodes() 
     let roles = auth(1).role_list(with_token(&root, AuthRoleListRequest {})).await;
     assert_eq!(roles.expect("a list").into_inner().roles.len(), 121);
     log_in(&channels[2], "user-0").await.expect("the password was stored");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_time_before_a_retry_or_a_change_counts_against_the_timeout_of_its_client() {
+    const CLIENT_TIMEOUT: Duration = Duration::from_secs(7);
+    // The node keeps 300 ms for its response, and rounds the rest down to a millisecond after a wait.
+    const MAX_LEFT: Duration = Duration::from_millis(6699);
+
+    let node = StandaloneNode::start().await;
+    let channel = channel(&node).await;
+    let root = enable_auth(channel.clone()).await;
+
+    let name = "conflict".to_owned();
+    node.choose_remotely(Command::Auth(AuthChange::AddRole { name }));
+    let mut write = with_token(&root, put("k", "v"));
+    write.set_timeout(CLIENT_TIMEOUT);
+    KvClient::new(channel.clone()).put(write).await.expect("retried");
+    let left = *node.proposal_timeout.borrow();
+    assert!(left <= MAX_LEFT, "{left:?}");
+
+    let name = "queued".to_owned();
+    let mut change = with_token(&root, AuthRoleAddRequest { name });
+    change.set_timeout(CLIENT_TIMEOUT);
+    AuthClient::new(channel).role_add(change).await.expect("a role");
+    let left = *node.proposal_timeout.borrow();
+    assert!(left <= MAX_LEFT, "{left:?}");
+
+    node.stop().await;
 }
 
 /// Starts a keyspace whose leader has a quorum in its own region, and whose third node is 150 ms away. Returns the

@@ -9,7 +9,7 @@
 //! therefore checked against a list of those keys that is at least as recent as the request.
 
 use std::future::ready;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use control::auth_version::AuthVersion;
@@ -346,10 +346,11 @@ impl AuthGuard {
         check: impl Fn(&Principal<'_>, &M) -> Result<(), Status>,
         call: impl Fn(Api, Request<M>) -> F,
     ) -> Result<Response<R>, Status> {
-        let (metadata, extensions, message) = request.into_parts();
+        let (mut metadata, extensions, message) = request.into_parts();
         let leases = leases(&message);
         let mut retries = ConflictRetries::default();
         loop {
+            let started = Instant::now();
             let request = Request::from_parts(metadata.clone(), extensions.clone(), message.clone());
             let result = self.check_permissions(&metadata, &extensions, &leases, |asker| check(asker, &message));
             let rights = result.await?;
@@ -362,9 +363,11 @@ impl AuthGuard {
                         && (rights.is_some() || has_token(metadata.as_ref())) => {}
                 done => return done,
             }
-            retries.record_conflict(deadline::request_timeout(&metadata, CONFLICT_TIMEOUT))?;
+
+            retries.record_conflict(CONFLICT_TIMEOUT)?;
             // The box keeps the futures of all other calls small.
             Box::pin(self.api.inner.auth_changes.wait_for_change_in_flight()).await;
+            deadline::deduct_wait(&mut metadata, started.elapsed());
         }
     }
 

@@ -26,7 +26,7 @@ mod token;
 mod token_renewals;
 mod watch_auth;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base::audit::Outcome;
 use base::clock::unix_time;
@@ -125,8 +125,10 @@ impl AuthGuard {
         request: Request<M>,
         convert: impl FnOnce(Api, M) -> F,
     ) -> RpcResult<ResponseHeader> {
+        let arrived = Instant::now();
+        let (mut metadata, extensions, message) = request.into_parts();
+
         // The conversion may hash a password, so it follows a permission check, and no retry repeats it.
-        let (metadata, extensions, message) = request.into_parts();
         let checked = self.check_permissions(&metadata, &extensions, &[], |asker| asker.check_root());
         let revision = checked.await?;
         let change = convert(self.api.clone(), message).await?;
@@ -139,6 +141,7 @@ impl AuthGuard {
             Some(_) => Some(queue.acquire(limit, round_trip, unix_time).await?),
             None => None,
         };
+        deadline::deduct_wait(&mut metadata, arrived.elapsed());
 
         let change = &change;
         let call = |api: Api, request| async move {
