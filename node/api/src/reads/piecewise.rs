@@ -2,7 +2,7 @@
 //!
 //! A gRPC message begins with its length, so the range is read twice at one revision. The first pass divides it into
 //! pieces and measures them. The second reads each piece when the client has received the previous one. The revision
-//! is pinned meanwhile, so a compaction fails the call only if its client has stalled.
+//! is pinned meanwhile, so a compaction fails the call only if its client has stalled or is very slow.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use prost::Message;
 use proto::etcdserverpb::RangeResponse;
 use storage::machine::{KeyValueRef, Page, Range, ReadPin, StillWanted};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time;
 use tonic::Status;
 use tracing::warn;
 
@@ -25,8 +25,11 @@ use crate::{Api, AppliedState};
 /// A piece ends with the key at which it reaches this size.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// How long a client may take for one piece before its revision is unpinned. A pin delays garbage collection.
+/// How far a client may fall behind [`PIECE_TIME`] before its revision is unpinned. A pin delays garbage collection.
 const PIN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// By how much each piece extends the pin.
+const PIECE_TIME: Duration = Duration::from_secs(1);
 
 /// The field `kvs` of a `RangeResponse`.
 const KEYS_TAG: u32 = 2;
@@ -94,8 +97,8 @@ impl Page for PieceEncoder {
     }
 }
 
-/// A pin that is released when this is dropped, or has not been renewed for [`PIN_TIMEOUT`]. A task owns the pin,
-/// because nothing polls the response of a stalled client.
+/// A pin that is released when this is dropped, or is not renewed often enough. A task owns the pin, because
+/// nothing polls the response of a stalled client.
 struct ExpiringPin {
     pin: Weak<ReadPin>,
     renewals: watch::Sender<()>,
@@ -106,13 +109,17 @@ impl ExpiringPin {
         let (renewals, mut renewed) = watch::channel(());
         let weak = Arc::downgrade(&pin);
         tokio::spawn(async move {
-            while let Ok(Ok(())) = timeout(PIN_TIMEOUT, renewed.changed()).await {}
+            let latest = || time::Instant::now() + PIN_TIMEOUT;
+            let mut deadline = latest();
+            while let Ok(Ok(())) = time::timeout_at(deadline, renewed.changed()).await {
+                deadline = latest().min(deadline + PIECE_TIME);
+            }
             drop(pin);
         });
         ExpiringPin { pin: weak, renewals }
     }
 
-    /// Restarts the timeout. Returns `None` if the pin has expired.
+    /// Extends the pin for one piece. Returns `None` if the pin has expired.
     fn renew(&self) -> Option<Arc<ReadPin>> {
         self.renewals.send_replace(());
         self.pin.upgrade()
@@ -258,14 +265,20 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_pin_lasts_until_its_client_stalls_or_its_response_ends() {
-        let slow = ExpiringPin::new(Arc::default());
-        for _ in 0..10 {
-            sleep(PIN_TIMEOUT / 2).await;
-            assert!(slow.renew().is_some());
+    async fn a_pin_lasts_until_its_client_falls_behind_or_its_response_ends() {
+        let steady = ExpiringPin::new(Arc::default());
+        for _ in 0..1000 {
+            sleep(PIECE_TIME / 2).await;
+            assert!(steady.renew().is_some());
         }
         sleep(PIN_TIMEOUT * 2).await;
-        assert!(slow.renew().is_none());
+        assert!(steady.renew().is_none());
+
+        let slow = ExpiringPin::new(Arc::default());
+        for is_pinned in [true, true, false] {
+            sleep(PIN_TIMEOUT * 2 / 5).await;
+            assert_eq!(slow.renew().is_some(), is_pinned);
+        }
 
         let pin = Arc::new(ReadPin::default());
         drop(ExpiringPin::new(pin.clone()));
