@@ -2,6 +2,9 @@
 
 use http::{HeaderMap, HeaderValue};
 
+/// The header that etcd's Go client adds to every call, in the interceptor that also retries calls.
+pub(crate) const GO_CLIENT_HEADER: &str = "client-api-version";
+
 /// Returns the first value of the header `name`, which must be in lower case.
 ///
 /// A call has few headers, so comparing their names is cheaper than [`HeaderMap::get`], which validates and hashes

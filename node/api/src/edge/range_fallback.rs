@@ -11,10 +11,9 @@
 use http::{HeaderMap, Request};
 use tonic::{Code, Status};
 
-const RANGE_STREAM_PATH: &str = "/etcdserverpb.KV/RangeStream";
+use crate::headers::GO_CLIENT_HEADER;
 
-/// The header that etcd's Go client adds to every call.
-const GO_CLIENT_HEADER: &str = "client-api-version";
+const RANGE_STREAM_PATH: &str = "/etcdserverpb.KV/RangeStream";
 
 /// Returns whether the request is a `RangeStream` from etcd's Go client.
 pub(super) fn applies_to<B>(request: &Request<B>) -> bool {

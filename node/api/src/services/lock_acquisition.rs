@@ -19,9 +19,7 @@ use tonic::{Code, Status};
 use super::lock_queue::{LockEntry, created_at};
 use crate::Api;
 use crate::error::{is_kv_error, is_redirect, redirect, without_redirect};
-
-/// The header that etcd's Go client adds in the interceptor that also retries calls.
-const GO_CLIENT_HEADER: &str = "client-api-version";
+use crate::headers::GO_CLIENT_HEADER;
 
 /// Returns whether the client repeats a redirected call by itself. The key of any other client must leave the queue,
 /// because it would get the lock without its client's knowledge.
