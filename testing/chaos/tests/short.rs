@@ -108,6 +108,8 @@ fn a_cluster_stays_as_its_administrator_asks_through_a_series_of_procedures() {
         eprintln!("{line}");
         return;
     }
+    // 0.6.0 loses requests in this procedure.
+    assert!(changes["shrink"]["done"].as_u64() > Some(0), "{report:#}");
     for what in ["kube-apiserver requests served", "kube-apiserver events received"] {
         let count = report["watches_and_leases"][what].as_u64();
         assert!(count > Some(100), "{what}: {report:#}");

@@ -92,6 +92,8 @@ struct Lifetime {
     damaged: Option<(String, u64)>,
     /// Whether the last verdict said that all keyspaces survive the loss of a node.
     tolerates_a_node: bool,
+    /// How many nodes have been removed.
+    removals: u64,
     /// Selects the nodes and credentials that the checks try. It stays the same until they pass.
     sample: u64,
     /// The number in the last name that was given to a keyspace, user, token or client.
@@ -119,6 +121,7 @@ pub(crate) async fn run(config: RoundConfig<'_>, plan: LifetimePlan) -> anyhow::
         durations: BTreeMap::new(),
         damaged: None,
         tolerates_a_node: false,
+        removals: 0,
         sample: 0,
         last_name: 0,
     };

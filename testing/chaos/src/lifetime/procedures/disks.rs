@@ -20,10 +20,25 @@ impl Lifetime {
         let mut nodes = self.deployment.running();
         self.random.shuffle(&mut nodes);
         nodes.truncate(1 + self.random.index(nodes.len()));
-        self.log(&format!("  the disks of {} are full", join_names(&nodes, ", ")));
+
+        // One disk fills first, because too many full disks excuse every loss of the application.
+        self.keep_full(&nodes[..1]).await?;
+        if nodes.len() > 1 {
+            self.keep_full(&nodes).await?;
+        }
+
         nodes
             .iter()
-            .try_for_each(|node| self.deployment.set_full(*node, true))?;
+            .try_for_each(|node| self.deployment.set_full(*node, false))?;
+        Ok(true)
+    }
+
+    async fn keep_full(&mut self, nodes: &[u64]) -> DrillResult {
+        self.log(&format!("  the disks of {} are full", join_names(nodes, ", ")));
+        for node in nodes {
+            self.deployment.set_full(*node, true)?;
+        }
+
         let begun = Instant::now();
         while self.query("status -o table").await?.stdout.matches("DISK FULL").count() < nodes.len() {
             self.pause(begun, Violation::new(FULL_DISKS_SHOW, format!("{nodes:?} are full")))
@@ -31,10 +46,7 @@ impl Lifetime {
         }
         self.await_check(async |this| this.check_agreement().await).await?;
         tokio::time::sleep(FULL_DURATION).await;
-        nodes
-            .iter()
-            .try_for_each(|node| self.deployment.set_full(*node, false))?;
-        Ok(true)
+        Ok(())
     }
 
     /// Adds a key to a replica's state, or changes a value in its journal, without damaging a checksum.

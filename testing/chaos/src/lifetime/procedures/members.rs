@@ -94,11 +94,13 @@ impl Lifetime {
         Ok(is_removed)
     }
 
-    /// Kills a removed node at once, or half of the time stops it later, while clients still have it as an endpoint.
+    /// In turn, stops a removed node after a delay, while clients still have it as an endpoint, or kills it at once.
     async fn switch_off(&mut self, node: u64) -> DrillResult {
         self.deployment.machine(node).is_endpoint = false;
         self.check_departure(node).await?;
-        if self.random.chance(500) {
+
+        self.removals += 1;
+        if self.removals % 2 == 1 {
             tokio::time::sleep(SHUTDOWN_DELAY).await;
             self.stop_node(node).await?;
         }
