@@ -28,7 +28,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import machines
-from rig.repository import released_deploy
+from rig.repository import ROOT, released_deploy
 
 PACKAGE = machines.HERE.parent / "package" / "build"
 # The timeout of a case, in seconds. A node that cannot transfer leadership needs most of it to stop.
@@ -303,7 +303,9 @@ def main() -> int:
         print(play(Path(packages), Path(certificates), case, Path(folder)))
         return 0
     if os.geteuid() != 0:
-        return subprocess.run(["sudo", "-n", sys.executable, *sys.argv], check=False).returncode
+        # sudo removes PYTHONPATH from the environment.
+        command = ["sudo", "-n", "env", f"PYTHONPATH={ROOT / 'testing'}", sys.executable, "-B", *sys.argv]
+        return subprocess.run(command, check=False).returncode
     folder = Path(tempfile.mkdtemp(prefix="synod-unit-"))
     machines.run(str(PACKAGE), arguments.synod, str(folder / "packages"))
     certificates = folder / "certificates"
