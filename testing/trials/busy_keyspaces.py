@@ -22,6 +22,7 @@ import argparse
 import math
 import os
 import shutil
+import signal
 import sys
 import time
 from dataclasses import dataclass
@@ -37,7 +38,6 @@ from rig import generator
 from rig.cluster import Failed, fetch, free_port, run_script
 from rig.rows import median_and_range, number
 from simulated_disk import Counters, SimulatedDisk, compile_library
-import signal
 
 KEYS = 100_000
 WARM_UP_SECONDS = 1

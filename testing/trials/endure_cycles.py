@@ -34,9 +34,9 @@ from pathlib import Path
 from statistics import mean
 
 from kube_client import Client, Watch, in_parallel, put_op
+from options import add_cluster_options
 from rig.cluster import Failed, Synod, free_port, run_script
 from rig.polling import Poller
-from options import add_cluster_options
 
 MAX_GROWTH = 0.10
 TIMEOUT_SECONDS = 120

@@ -48,11 +48,10 @@ import failover_trials as trials
 import network
 from failover_stage import ETCDS
 from failover_trials import Figures
-from options import among, executable
+from options import add_cluster_options, among, executable
 from results import machine
 from rig import peer
 from rig.cluster import Failed, run_script
-from options import add_cluster_options
 
 SYSTEMS = ("weights", "majority", *ETCDS)
 MEDIAN, LONGEST, WINS = "median pause, s", "longest pause, s", "won by the client's node"

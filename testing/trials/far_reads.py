@@ -15,20 +15,19 @@ import asyncio
 import copy
 import dataclasses
 import math
+import signal
 import sys
 import time
 
 import network
 from failover_stage import CLEAN
 from link_clients import REQUEST_INTERVAL, Client
-import signal
-from options import among, require_executable
+from options import add_cluster_options, among, require_executable
 from regions import REGIONS, Far, FarEtcd, FarSynod
 from results import machine
 from rig import peer
 from rig.cluster import Failed, run_script
 from rig.open_loop import repeat
-from options import add_cluster_options
 
 LAYOUTS = ("1+1+1", "2+2+1", "3+3+3")
 SYSTEMS = ("synod", "etcd")

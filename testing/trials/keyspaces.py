@@ -24,9 +24,9 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from typing import Any
 
+from options import add_cluster_options
 from rig import generator, peer
 from rig.cluster import Cluster, Etcd, Failed, Synod, fetch, free_port, run_script
-from options import add_cluster_options
 
 PARTS = ["idle", "neighbour", "small", "disk", "death"]
 

@@ -31,10 +31,9 @@ from kube_objects import RANDOM
 from kube_report import Report
 from kube_run import Measurement, Run
 from kube_stores import BASELINE, ETCD, SYNOD, Setup, start_store
-from options import executable
+from options import add_cluster_options, executable
 from rig import peer
 from rig.cluster import Failed, run_script
-from options import add_cluster_options
 
 
 @dataclass(frozen=True)

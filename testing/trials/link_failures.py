@@ -38,11 +38,10 @@ from dataclasses import asdict
 import link_trials
 import network
 from link_trials import TRIALS, Result
-from options import among, require_executable
+from options import add_cluster_options, among, require_executable
 from results import machine
 from rig import peer
 from rig.cluster import Failed, run_script
-from options import add_cluster_options
 
 SYSTEMS = ("synod", "etcd")
 MAX_RECOVERY_SECONDS = 3

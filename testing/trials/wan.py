@@ -41,12 +41,11 @@ import network
 import outages
 import probe
 import wan_kubernetes
-from options import among, require_executable
+from options import add_cluster_options, among, require_executable
 from regions import IRELAND, REGIONS, TOKYO, VIRGINIA, Far, FarEtcd, FarSynod
 from results import Cell, Figures, Results, machine
 from rig import peer
 from rig.cluster import Failed
-from options import add_cluster_options
 
 PLACES = {"virginia": VIRGINIA, "ireland": IRELAND}
 CONTROLS = ("cubic", "bbr")
