@@ -93,6 +93,9 @@ pub(crate) struct Arguments {
     /// With --lifetime: leave out these procedures, separated by commas
     #[arg(long, value_name = "PROCEDURE", value_delimiter = ',', requires = "lifetime")]
     without: Vec<Procedure>,
+    /// With --lifetime: run only these procedures, separated by commas
+    #[arg(long, value_name = "PROCEDURE", value_delimiter = ',', requires = "lifetime")]
+    only: Vec<Procedure>,
     /// The output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text")]
     output: OutputFormat,
@@ -179,6 +182,7 @@ impl Arguments {
             plan.enable_lifetime(LifetimePlan {
                 procedures: procedures.get(),
                 without: self.without.clone(),
+                only: self.only.clone(),
             });
         }
         if self.partial_partitions {

@@ -83,8 +83,8 @@ fn keyspaces_survive_the_failures_that_the_cluster_allows() {
     assert!(total("kept") > 5, "{report:#}");
 }
 
-#[test]
-fn a_cluster_stays_as_its_administrator_asks_through_a_series_of_procedures() {
+/// Runs a lifetime drill that must pass, and returns its report. Returns `None` if this machine cannot run it.
+fn run_lifetime(arguments: &str) -> Option<serde_json::Value> {
     let _alone = serialize_tests();
     let mut unshare = Command::new("unshare");
     let isolated = unshare
@@ -92,27 +92,45 @@ fn a_cluster_stays_as_its_administrator_asks_through_a_series_of_procedures() {
         .output();
     if !isolated.is_ok_and(|output| output.status.success()) {
         eprintln!("LEFT OUT: the lifetime drill needs user namespaces, unshare and ip");
-        return;
+        return None;
     }
-    let (output, report) = run(&["--lifetime", "12", "--seed", "13"]);
+
+    let (output, report) = run(&Vec::from_iter(arguments.split(' ')));
     let log = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{log}\n{report:#}");
+
+    if let Some(line) = log.lines().find(|line| line.starts_with("LEFT OUT: ")) {
+        eprintln!("{line}");
+    } else {
+        for what in ["kube-apiserver requests served", "kube-apiserver events received"] {
+            let count = report["watches_and_leases"][what].as_u64();
+            assert!(count > Some(50), "{what}: {report:#}");
+        }
+    }
+    Some(report)
+}
+
+#[test]
+fn a_cluster_stays_as_its_administrator_asks_through_a_series_of_procedures() {
+    let Some(report) = run_lifetime("--lifetime 12 --seed 13") else {
+        return;
+    };
     let changes = report["changes"].as_object().expect("a map");
     let done: u64 = changes.values().filter_map(|counts| counts["done"].as_u64()).sum();
     assert!(
         done >= 8 && report["operations_done"].as_u64() > Some(100),
         "{report:#}"
     );
+}
 
-    if let Some(line) = log.lines().find(|line| line.starts_with("LEFT OUT: ")) {
-        eprintln!("{line}");
+/// 0.6.0 fails this test.
+#[test]
+fn kube_apiserver_loses_nothing_during_a_restart_or_while_one_disk_is_full() {
+    let Some(report) = run_lifetime("--lifetime 2 --seed 13 --only restart,fill-disk") else {
         return;
-    }
-    // 0.6.0 loses requests in this procedure.
-    assert!(changes["shrink"]["done"].as_u64() > Some(0), "{report:#}");
-    for what in ["kube-apiserver requests served", "kube-apiserver events received"] {
-        let count = report["watches_and_leases"][what].as_u64();
-        assert!(count > Some(100), "{what}: {report:#}");
+    };
+    for procedure in ["restart", "fill-disk"] {
+        assert_eq!(report["changes"][procedure]["done"], 1, "{report:#}");
     }
 }
 

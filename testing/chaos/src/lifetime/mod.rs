@@ -53,13 +53,21 @@ type DrillResult<T = ()> = Result<T, DrillError>;
 pub(crate) struct LifetimePlan {
     pub(crate) procedures: u64,
     pub(crate) without: Vec<Procedure>,
+    /// If this is not empty, no other procedure runs.
+    pub(crate) only: Vec<Procedure>,
 }
 
 impl LifetimePlan {
     /// Returns the flags that reproduce this plan, each after a space.
     pub(crate) fn flags(&self) -> String {
         let without = self.without.iter().map(|it| format!(" --without {}", it.name()));
-        format!(" --lifetime {}{}", self.procedures, String::from_iter(without))
+        let only = self.only.iter().map(|it| format!(" --only {}", it.name()));
+        let selection = String::from_iter(without.chain(only));
+        format!(" --lifetime {}{selection}", self.procedures)
+    }
+
+    fn includes(&self, procedure: Procedure) -> bool {
+        !self.without.contains(&procedure) && (self.only.is_empty() || self.only.contains(&procedure))
     }
 }
 

@@ -106,7 +106,7 @@ impl Lifetime {
     }
 
     fn next_procedure(&mut self, plan: &LifetimePlan, remaining: &mut Vec<Procedure>) -> anyhow::Result<Procedure> {
-        let is_allowed = |this: &Lifetime, procedure| this.is_possible(procedure) && !plan.without.contains(&procedure);
+        let is_allowed = |this: &Lifetime, procedure| this.is_possible(procedure) && plan.includes(procedure);
         // These end a state in which many others are impossible.
         for (procedure, per_mille) in [(Procedure::Upgrade, 500), (Procedure::Rejoin, 300)] {
             if is_allowed(self, procedure) && self.random.chance(per_mille) {
