@@ -15,6 +15,8 @@ paxos::mutants! {
     ReplacedDiskVotes = "replaced-disk-votes", "M3";
     /// A running node is removed or replaced while a keyspace changes its members.
     UnsettledRemoval = "unsettled-removal", "M14";
+    /// A keyspace can spare a node although failed links separate the other members.
+    SparingIgnoresLinks = "sparing-ignores-links", "M14";
     /// The assessment of etcd's `MemberRemove` expects the node to keep voting.
     DestroyedNodeVotes = "destroyed-node-votes", "M15";
     /// A leader keeps reconfiguring a keyspace that has reached its target.

@@ -154,7 +154,11 @@ impl Assessment {
 
     pub(super) fn add(&mut self, log: &str, problem: Problem) {
         let log = log.to_owned();
-        self.findings.push(Finding { log, problem });
+        let finding = Finding { log, problem };
+        // Several checks may name the same failed link.
+        if !self.findings.contains(&finding) {
+            self.findings.push(finding);
+        }
     }
 
     pub(super) fn plan(&mut self, log: &str, before: &Configuration, after: &Configuration) {

@@ -43,6 +43,17 @@ impl Subject<'_> {
             .map(Problem::LinkDown)
     }
 
+    /// M14: checks whether failed links would keep every leader from a quorum that the members have without the
+    /// `absent` nodes, at once or when those in maintenance stop.
+    pub(super) fn find_unreachable_quorum(&self, absent: &BTreeSet<NodeId>) -> Option<Problem> {
+        let paths = Reachability::new(&self.view.failed_links, &self.log.configurations);
+        let voters = self.voters(&self.voting());
+        [absent, &(absent | &self.in_maintenance())]
+            .into_iter()
+            .find_map(|lost| find_separation(Capability::ElectAndCommit, &paths, &voters, lost, self.log.leader))
+            .map(Problem::LinkDown)
+    }
+
     /// Checks whether failed links would stop the log under `after`, at once or with one more failure.
     pub(super) fn find_link_problem(&self, before: &Configuration, after: &Configuration) -> Option<Problem> {
         // M2: a log that keeps its configuration loses nothing, even if the links already stop its leader.

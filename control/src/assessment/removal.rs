@@ -30,7 +30,7 @@ impl Subject<'_> {
     }
 
     /// M14: checks that the keyspace has both quorums without these running nodes, and without the nodes that have left
-    /// the cluster.
+    /// the cluster. Those nodes neither vote nor forward.
     pub(super) fn find_indispensable(&self, nodes: &BTreeSet<NodeId>) -> Option<Problem> {
         if self.log.voting.is_none() || !nodes.iter().any(|node| self.runs(*node) && self.has_voter(*node)) {
             return None;
@@ -38,7 +38,15 @@ impl Subject<'_> {
 
         let mut remaining = &self.voting() - nodes;
         remaining.retain(|node| self.cluster.member(*node).is_some());
-        MissingQuorum::of(&self.voters(&remaining)).map(Problem::Unavailable)
+        if let Some(missing) = MissingQuorum::of(&self.voters(&remaining)) {
+            return Some(Problem::Unavailable(missing));
+        }
+        if mutated(ControlMutant::SparingIgnoresLinks) {
+            return None;
+        }
+
+        let absent = nodes | &(&self.voting() - &remaining);
+        self.find_unreachable_quorum(&absent)
     }
 
     /// Returns whether the leader has confirmed a single configuration that the catalogue lists, and plans no other.

@@ -1,6 +1,8 @@
 //! M13, M14 and M15.
 
 use super::*;
+use crate::links::find_failed;
+use crate::links::tests::reports;
 
 impl Cluster {
     fn etcd_risks(&self, edit: impl Fn(&mut Proposal)) -> String {
@@ -8,6 +10,13 @@ impl Cluster {
             destroys_removed: true,
             ..Reconfiguration::new("default", self.next(edit))
         }))
+    }
+
+    /// Fails these links while `leader` leads the keyspace.
+    fn cut(mut self, cuts: &[[u64; 2]], leader: u64) -> Cluster {
+        self.0.failed_links = find_failed(&reports(self.present().members().len() as u64, cuts));
+        self.0.keyspaces[0].leader = Some(NodeId(leader));
+        self
     }
 }
 
@@ -137,6 +146,45 @@ fn etcd_removes_only_a_node_that_each_keyspace_can_spare() {
         expected,
     );
     assert_eq!(Cluster::new("aaaa").with_orders("").etcd_risks(remove(4)), "");
+}
+
+#[test]
+fn etcd_removes_no_node_without_which_failed_links_separate_a_quorum() {
+    // Node 1 is the only member of `orders` that reaches node 4.
+    let cluster = |cuts| Cluster::new("aaaabbb").with_orders("a").cut(cuts, 2);
+    let separated = cluster(&[[2, 4], [3, 4]]);
+    assert_eq!(separated.risks(remove(1)), "", "it votes until `orders` has followed");
+    assert_kills(
+        &[ControlMutant::SparingIgnoresLinks],
+        || separated.etcd_risks(remove(1)),
+        "orders behind",
+    );
+
+    let triangle = cluster(&[[2, 3], [2, 4], [3, 4]]);
+    assert_eq!(
+        triangle.etcd_risks(remove(1)),
+        "orders behind",
+        "the link is named once"
+    );
+    assert_eq!(separated.etcd_risks(remove(4)), "", "the others reach each other");
+    assert_eq!(separated.etcd_risks(remove(7)), "", "it is outside the placement");
+    assert!(
+        !cluster(&[[2, 4]]).etcd_risks(remove(1)).contains("behind"),
+        "node 3 forwards too"
+    );
+}
+
+#[test]
+fn etcd_removes_no_leader_whose_successor_cannot_be_elected_over_the_links() {
+    let cluster = Cluster::new("aaaaabbb").with("orders", "a", "counts 4/2");
+    // Nodes 4 and 5 reach only each other and region b, which may not forward.
+    let cuts = [1, 2, 3].map(|node| [[node, 4], [node, 5]]).concat();
+    let cluster = cluster.cut(&cuts, 1);
+    assert_kills(
+        &[ControlMutant::SparingIgnoresLinks],
+        || cluster.etcd_risks(remove(1)),
+        "orders behind",
+    );
 }
 
 #[test]

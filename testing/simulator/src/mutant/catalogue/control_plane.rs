@@ -47,6 +47,13 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             expected: Elsewhere(QuorumKept),
         },
         CatalogueEntry {
+            name: "sparing-ignores-links",
+            title: "A quorum that only the removed node connects",
+            change: "A keyspace can spare a node although failed links separate the other members.",
+            outcome: "The only forwarder is destroyed before the keyspace has followed, and the keyspace stops.",
+            expected: Elsewhere(KeepsCommitting),
+        },
+        CatalogueEntry {
             name: "destroyed-node-votes",
             title: "A destroyed node is expected to vote",
             change: "The assessment of etcd's `MemberRemove` expects the node to keep voting.",
