@@ -172,18 +172,35 @@ impl MultiLogCluster {
     }
 
     fn pending_removal(&self, operation: &Operation, response: &LogResponse) -> Option<PendingRemoval> {
-        let (Operation::Admin { command, .. }, LogResponse::Answered(Outcome::Reconfigured { epoch, .. })) =
-            (operation, response)
-        else {
+        let LogResponse::Answered(Outcome::Reconfigured { epoch, .. }) = response else {
+            return None;
+        };
+        Some(PendingRemoval {
+            node: self.destroyed_node(operation)?,
+            epoch: *epoch,
+            deadline: self.now + self.plan.tuning.election_timeout * REMOVAL_TIMEOUTS,
+        })
+    }
+
+    /// M15: returns the node that is destroyed if the operation succeeds.
+    fn destroyed_node(&self, operation: &Operation) -> Option<NodeIndex> {
+        let Operation::Admin { command, .. } = operation else {
             return None;
         };
         let CommandKind::Member(node, MemberEdit::Remove) = command.kind else {
             return None;
         };
-        (command.log == DEFAULT_LOG && self.plan.destroys_removed()).then(|| PendingRemoval {
-            node,
-            epoch: *epoch,
-            deadline: self.now + self.plan.tuning.election_timeout * REMOVAL_TIMEOUTS,
+        (command.log == DEFAULT_LOG && self.plan.destroys_removed()).then_some(node)
+    }
+
+    /// Returns whether a `MemberRemove` of `node` has passed its assessment, and has not returned yet.
+    pub(super) fn awaits_destruction(&self, node: NodeIndex) -> bool {
+        self.operations.values().any(|running| {
+            let is_admitted = matches!(
+                running.stage,
+                OperationStage::Requested(..) | OperationStage::Removing(_)
+            );
+            is_admitted && self.destroyed_node(&running.operation) == Some(node)
         })
     }
 
@@ -290,5 +307,49 @@ impl MultiLogCluster {
         {
             self.schedule_maintenance(*holder);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::swarm::Plan;
+
+    #[test]
+    fn no_link_fails_whose_only_forwarder_is_about_to_be_destroyed() {
+        // No event runs, so the plan only supplies the nodes.
+        let mut plan = Plan::new(0).with_keyspaces();
+        plan.driver.uses_etcd_removal = true;
+        let mut world = MultiLogCluster::new(&plan, u64::MAX);
+        (world.in_log(DEFAULT_LOG, |default| default.begin_run(true))).expect("the nodes start");
+
+        let [spoke, hub, other] = [0, 1, 2].map(NodeIndex);
+        for peer in world.hosts().filter(|peer| ![spoke, hub].contains(peer)) {
+            world.cut_links.extend([(spoke, peer), (peer, spoke)]);
+        }
+
+        let mut stays_connected = |node, is_admitted| {
+            let stage = if is_admitted {
+                let (epoch, deadline) = (Epoch(2), TrueTime::START);
+                OperationStage::Removing(PendingRemoval { node, epoch, deadline })
+            } else {
+                OperationStage::Locking { is_announced: true }
+            };
+            let operation = Operation::Admin {
+                command: CommandKind::Member(node, MemberEdit::Remove).of(DEFAULT_LOG),
+                is_forced: false,
+            };
+            let running = RunningOperation {
+                operation,
+                host: hub,
+                stage,
+                lock: None,
+            };
+            world.operations.insert(Actor::Administrator(0), running);
+            world.stays_connected(DEFAULT_LOG)
+        };
+        assert!(!stays_connected(hub, true));
+        assert!(stays_connected(other, true));
+        assert!(stays_connected(hub, false), "the assessment has to refuse this removal");
     }
 }
