@@ -197,6 +197,16 @@ impl Intent {
         self.note_changed_voters();
     }
 
+    /// Adds a keyspace that was created or restored. It needs no standby if it has majorities and a voter at home.
+    pub(super) fn add_keyspace(&mut self, name: &str, keyspace: KeyspaceIntent) {
+        let votes_at_home =
+            |member: &MemberIntent| member.is_voter == Some(true) && keyspace.home.as_ref() == Some(&member.region);
+        if keyspace.system.as_deref() != Some(MAJORITY) || !self.members.values().any(votes_at_home) {
+            self.release_standbys();
+        }
+        self.keyspaces.insert(name.to_owned(), keyspace);
+    }
+
     fn set_role(&mut self, names: &[&str], is_voter: bool) {
         for node in self.select(names) {
             if self.members[&node].is_voter != Some(is_voter) {
@@ -241,5 +251,33 @@ impl Intent {
             }
             keyspace.is_recovered &= !self.lost.is_empty();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the intended vote of the standby in `west` after a keyspace is created. Node 1 is a voter in `east`.
+    fn standby_vote(lost: &[u64], flags: &str) -> Option<bool> {
+        let mut intent = Intent::default();
+        intent.add_member(1, "east", String::new());
+        intent.add_member(2, "west", String::new());
+        intent.apply(&CommandLine::parse("member promote n1"));
+        intent.apply(&CommandLine::parse("member demote n2"));
+        intent.lost.extend(lost);
+
+        let mut keyspace = KeyspaceIntent::new(Access::Open);
+        keyspace.apply_flags(&CommandLine::parse(flags));
+        intent.add_keyspace("orders", keyspace);
+        intent.members[&2].is_voter
+    }
+
+    #[test]
+    fn a_standby_may_keep_its_vote_for_a_keyspace_that_was_created_during_a_recovery() {
+        assert_eq!(standby_vote(&[1], "--home west --system majority"), None);
+        assert_eq!(standby_vote(&[1], "--home east --survive zone"), None);
+        assert_eq!(standby_vote(&[1], "--home east --system majority"), Some(false));
+        assert_eq!(standby_vote(&[], "--home west --system majority"), Some(false));
     }
 }

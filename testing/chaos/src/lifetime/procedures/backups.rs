@@ -88,7 +88,7 @@ impl Lifetime {
         // It gets the limits of that point.
         (intent.write_limit, intent.size_limit) = (None, None);
         intent.apply_flags(&CommandLine::parse(&line));
-        self.intent.keyspaces.insert(name.to_owned(), intent);
+        self.intent.add_keyspace(name, intent);
         Ok(())
     }
 }

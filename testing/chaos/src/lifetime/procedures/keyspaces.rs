@@ -40,7 +40,7 @@ impl Lifetime {
         if is_created {
             let mut intent = KeyspaceIntent::new(access);
             intent.apply_flags(&CommandLine::parse(&line));
-            self.intent.keyspaces.insert(name.to_owned(), intent);
+            self.intent.add_keyspace(name, intent);
         }
         Ok(is_created)
     }
