@@ -108,8 +108,9 @@ impl Api {
                 self.inner.leader_contact.send_replace(LeaderContact::Current);
                 requests.wait_for_status(|status| !serves_streams(status)).await;
                 self.record_leader();
-                // The response to this node's removal must still reach its client.
+                // The response to this node's removal must still reach its client. Watches need not wait for that.
                 if self.status().may_stop.is_some() {
+                    watches.close_all(CloseReason::Stopping);
                     continue;
                 }
             }
