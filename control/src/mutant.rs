@@ -21,6 +21,8 @@ paxos::mutants! {
     DestroyedNodeVotes = "destroyed-node-votes", "M15";
     /// A leader keeps reconfiguring a keyspace that has reached its target.
     ReconfiguredAtTarget = "reconfigured-at-target", "M4";
+    /// A keyspace keeps its quorum sizes however few voters are left.
+    FragileSizesKept = "fragile-sizes-kept", "M16";
     /// A leader does not publish why its log cannot reach its target.
     BlockerUnpublished = "blocker-unpublished", "M5";
     /// A leader does not adapt to lost nodes until `default` has recorded its last change.

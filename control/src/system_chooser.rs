@@ -3,6 +3,10 @@
 //! Weights name nodes, so they must change in the same configuration as the voters. The commands, etcd's member API,
 //! self-join and the member sync of keyspaces all use [`SystemChooser`] for that.
 
+mod shrinking;
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 
 use quorum::goal::{GoalError, SurvivalGoal, Survive};
@@ -11,6 +15,7 @@ use quorum::resilience::FailureDomain;
 use quorum::{Clause, Configuration, ConfigurationErrors, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 use storage::machine::Keyspace;
 
+use crate::assessment::unaccepted_risk;
 use crate::view::LogView;
 
 /// Chooses the quorum system for the next members of one log.
@@ -116,8 +121,18 @@ impl SystemChooser {
         present: &Configuration,
         cluster: &Configuration,
     ) -> Result<Configuration, MemberFitError> {
-        let target = |cluster: &Configuration| {
-            row.target_configuration_with(present, cluster, |members| self.system_for(present, members))
+        let target = |followed: &Configuration| -> Result<Configuration, MemberFitError> {
+            let kept = row.target_configuration_with(present, followed, |members| self.system_for(present, members))?;
+            if !self.falls_back_to_majority(present, kept.members()) {
+                return Ok(kept);
+            }
+
+            // R7: the leader would not make a change with a risk that nobody has accepted, and would keep the voters
+            // that have left.
+            let use_majority = |_: &[Member]| Ok::<_, MemberFitError>(Some(SystemSpec::Majority));
+            let majority = row.target_configuration_with(present, followed, use_majority)?;
+            let is_blocked = unaccepted_risk(row, present, &majority, cluster).is_some();
+            Ok(if is_blocked { kept } else { majority })
         };
 
         let stays_learner = |member: &Member| {
@@ -142,6 +157,14 @@ impl SystemChooser {
         }
 
         target(cluster)
+    }
+
+    /// M16: returns whether a keyspace replaces the quorum sizes of `present` with majorities for these members.
+    ///
+    /// Smaller sizes would do as well. But the keyspace would keep their phase 2 when it grows again, and one region
+    /// could then commit alone.
+    pub(crate) fn falls_back_to_majority(&self, present: &Configuration, members: &[Member]) -> bool {
+        self.goal.is_none() && shrinking::sizes_become_fragile(present, members)
     }
 
     /// Returns whether `present` has the system that is derived for its members from the weights of `earlier`.

@@ -45,6 +45,10 @@ impl LogChanges {
             }
         }
 
+        if *present.spec() == SystemSpec::Majority && chooser.falls_back_to_majority(earlier, &members) {
+            return true;
+        }
+
         let Ok(reduced) = chooser.with_members(earlier, members) else {
             return false;
         };

@@ -117,6 +117,24 @@ fn later_decisions_stay() {
 }
 
 #[test]
+fn quorum_sizes_return_if_the_demotions_have_made_the_log_choose_majorities() {
+    for (system, returns) in [("counts 2/3", true), ("counts 3/2", false)] {
+        let before = configuration(system, &ALL);
+        let mut log = Recovered::new(&before, None);
+        let record = log.record.logs.get_mut(&DEFAULT).unwrap();
+        record.is_sealed = false;
+        record.changes = Some(LogChanges {
+            demoted: [(NodeId(4), Role::Voter)].into(),
+            ..LogChanges::default()
+        });
+
+        log.present = with_roles(&configuration("majority", &ALL), &[4], Role::Learner);
+        assert!(log.rejoin(&[3, 4]));
+        assert_eq!(log.present.is_same(&before), returns, "{system}");
+    }
+}
+
+#[test]
 fn the_weights_of_a_goal_that_has_ended_do_not_return() {
     let mut log = Recovered::new(&configuration(SMALL_PHASE_2, &ALL), None);
     let before = log.record.logs.get_mut(&DEFAULT).unwrap();

@@ -61,6 +61,13 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             expected: Killed(QuorumKept),
         },
         CatalogueEntry {
+            name: "fragile-sizes-kept",
+            title: "Quorum sizes for a larger cluster",
+            change: "A keyspace keeps its quorum sizes however few voters are left.",
+            outcome: "Three of six nodes are removed. Commits need all others, so one failure stops the keyspace.",
+            expected: Elsewhere(KeepsCommitting),
+        },
+        CatalogueEntry {
             name: "unaffected-assessed",
             title: "Unrelated keyspaces are assessed",
             change: "A change is refused because of a keyspace in which its node has no part.",

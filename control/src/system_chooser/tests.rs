@@ -1,0 +1,123 @@
+use quorum::{NodeSet, Phase, QuorumSystem};
+use storage::machine::PlacementRule;
+
+use super::*;
+use crate::mutant::{self, ControlMutant};
+
+const SIX: &str = "us eu ap us eu ap";
+
+/// Returns a configuration with the members `n1`, `n2`, …. Each word of `places` is a region, with a trailing `?` for a
+/// learner, or `-` for an unused number. Each node has its own zone, unless the word is `REGION:ZONE`.
+pub(super) fn cluster(system: &str, places: &str) -> Configuration {
+    let mut text = format!("system = \"{system}\"\n");
+    for (node, word) in (1..).zip(places.split(' ')).filter(|(_, word)| *word != "-") {
+        let role = if word.ends_with('?') { "learner" } else { "voter" };
+        let place = word.trim_end_matches('?');
+        let own_zone = format!("z{node}");
+        let (region, zone) = place.split_once(':').unwrap_or((place, &own_zone));
+        text += &format!("[[member]]\nnode = {node}\nname = \"n{node}\"\naddress = \"h:{node}\"\n");
+        text += &format!("region = \"{region}\"\nzone = \"{zone}\"\nrole = \"{role}\"\n");
+    }
+    toml::from_str(&text).expect("a configuration")
+}
+
+fn keyspace(present: &Configuration) -> Keyspace {
+    let mut row = Keyspace::new("orders".to_owned(), 1, String::new(), present.clone());
+    row.record_disks(present, present);
+    row
+}
+
+/// Returns the configuration that a keyspace reaches in a cluster with these members.
+fn follow(present: &Configuration, places: &str) -> Result<Configuration, MemberFitError> {
+    SystemChooser::default().follow(&keyspace(present), present, &cluster("majority", places))
+}
+
+/// Returns the systems of a keyspace while the cluster loses its last node, again and again.
+fn shrink_to_three(system: &str, places: &str) -> Vec<String> {
+    let words: Vec<&str> = places.split(' ').collect();
+    let mut present = cluster(system, places);
+    let mut systems = Vec::new();
+    for voters in (3..words.len()).rev() {
+        present = follow(&present, &words[..voters].join(" ")).expect("a system");
+        systems.push(present.spec().to_string());
+    }
+    systems
+}
+
+/// Returns how many arbitrary voters may fail, by trying all sets.
+fn count_survived(configuration: &Configuration) -> usize {
+    let voters = configuration.universe();
+    let subsets = (0..1_u32 << voters.len()).map(|bits| voters.iter().filter(|at| bits >> at & 1 == 1).collect());
+    let is_fatal = |lost: &NodeSet| {
+        let left = voters.minus(*lost);
+        !Phase::BOTH.iter().all(|phase| configuration.is_quorum(*phase, left))
+    };
+    subsets
+        .filter(is_fatal)
+        .map(|lost| lost.len())
+        .min()
+        .expect("all are fatal")
+        - 1
+}
+
+#[test]
+fn a_shrinking_keyspace_keeps_its_commit_size_until_majorities_survive_more() {
+    let shrink = || shrink_to_three("counts 4/3", SIX);
+    assert_eq!(shrink(), ["counts 3/3", "counts 2/3", "majority"]);
+    assert_eq!(
+        shrink_to_three("counts 5/2", SIX),
+        ["counts 4/2", "counts 3/2", "counts 2/2"]
+    );
+
+    mutant::set(Some(ControlMutant::FragileSizesKept));
+    let mutated = shrink();
+    mutant::set(None);
+    assert_eq!(mutated, ["counts 3/3", "counts 2/3", "counts 1/3"]);
+}
+
+#[test]
+fn quorum_sizes_are_replaced_exactly_if_they_would_survive_less_than_before_and_than_majorities() {
+    let places = |voters: usize| ["a", "b", "c", "d", "e", "f", "g"][..voters].join(" ");
+    for before in 2..=7 {
+        let sizes = (1..=before).flat_map(|phase1| (before + 1 - phase1..=before).map(move |phase2| (phase1, phase2)));
+        for (phase1, phase2) in sizes {
+            let present = cluster(&format!("counts {phase1}/{phase2}"), &places(before));
+            for after in 1..=7 {
+                let majority = cluster("majority", &places(after));
+                let target = follow(&present, &places(after));
+                let Ok(kept) = keyspace(&present).target_configuration(&present, &majority) else {
+                    assert!(target.is_err(), "{} on {after}", present.spec());
+                    continue;
+                };
+
+                let is_fragile = count_survived(&kept) < count_survived(&present).min(count_survived(&majority));
+                let expected = if is_fragile { majority.spec() } else { kept.spec() };
+                let target = target.expect("a system");
+                assert_eq!(target.spec(), expected, "{} from {before} to {after}", present.spec());
+            }
+        }
+    }
+}
+
+#[test]
+fn majorities_do_not_replace_the_system_that_a_placement_asks_for() {
+    let present = cluster("counts 4/3", "us us us eu eu eu");
+    let mut row = keyspace(&present);
+    row.set_placement(PlacementRule {
+        regions: ["us".to_owned()].into(),
+        system: Some("counts 1/3".to_owned()),
+        ..PlacementRule::default()
+    });
+    let target = SystemChooser::default().follow(&row, &present, &present);
+    assert_eq!(target.expect("a system").spec().to_string(), "counts 1/3");
+}
+
+#[test]
+fn majorities_let_one_zone_commit_only_if_that_is_accepted() {
+    let present = cluster("counts 2/3", "us:a us:a eu ap");
+    for (system_of_default, expected) in [("majority", "majority"), ("counts 1/3", "counts 1/3")] {
+        let default = cluster(system_of_default, "us:a us:a eu");
+        let target = SystemChooser::default().follow(&keyspace(&present), &present, &default);
+        assert_eq!(target.expect("a system").spec().to_string(), expected);
+    }
+}
