@@ -1,8 +1,9 @@
 //! Chooses the quorum system that goes with a change of members.
 //!
-//! Weights name nodes, so they must change in the same configuration as the voters. The commands, etcd's member API,
-//! self-join and the member sync of keyspaces all use [`SystemChooser`] for that.
+//! Weights and grids depend on node numbers, so they must change in the same configuration as the voters. The commands,
+//! etcd's member API, self-join and the member sync of keyspaces all use [`SystemChooser`] for that.
 
+mod exchange;
 mod shrinking;
 #[cfg(test)]
 mod tests;
@@ -15,6 +16,7 @@ use quorum::resilience::FailureDomain;
 use quorum::{Clause, Configuration, ConfigurationErrors, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 use storage::machine::Keyspace;
 
+use self::exchange::exchanged_system;
 use crate::assessment::unaccepted_risk;
 use crate::view::LogView;
 
@@ -185,15 +187,27 @@ impl SystemChooser {
     /// Fails if the members are invalid, or if no quorum system is found for them.
     pub fn with_members(&self, present: &Configuration, members: Vec<Member>) -> Result<Configuration, MemberFitError> {
         let system = self.system_for(present, &members)?;
-        Ok(present.followed_by(Proposal {
-            system: system.unwrap_or_else(|| present.spec().clone()),
-            members,
-            ..present.proposal().clone()
-        })?)
+        successor(present, system.unwrap_or_else(|| present.spec().clone()), members)
+    }
+
+    /// Like [`SystemChooser::with_members`], for members that an administrator has named. In an exchange of voters, the
+    /// new ones also inherit weights and places in rules, unless the log has a goal.
+    ///
+    /// # Errors
+    /// Fails if the members are invalid, or if no quorum system is found for them.
+    pub fn with_named_members(
+        &self,
+        present: &Configuration,
+        members: Vec<Member>,
+    ) -> Result<Configuration, MemberFitError> {
+        match exchanged_system(present, &members) {
+            Some(system) if self.goal.is_none() => successor(present, system, members),
+            _ => self.with_members(present, members),
+        }
     }
 
     /// Derives the quorum system for `members`. Returns `None` if none is derived, because the voters stay the same, or
-    /// because the log has neither a goal nor weights that name nodes.
+    /// because the log has no goal, no weights that name nodes, and no grid whose voters are exchanged.
     ///
     /// Without a goal, the new weights survive the same kind of loss as the current ones, and add no risk.
     ///
@@ -212,10 +226,12 @@ impl SystemChooser {
             pairs.all(|(old, new)| (old.role, &old.region, &old.zone) == (new.role, &new.region, &new.zone))
         };
 
+        let is_grid = matches!(present.spec(), SystemSpec::Grid { .. } | SystemSpec::GridOf { .. });
         let (goal, home) = match &self.goal {
             Some(_) if same_nodes && same_places() => return Ok(None),
             Some(goal) => (goal.clone(), self.home.clone()),
             None if same_nodes => return Ok(None),
+            None if is_grid => return Ok(exchanged_system(present, members)),
             None => match self.implied_goal(present) {
                 Some(implied) => implied,
                 None => return Ok(None),
@@ -300,6 +316,19 @@ impl SystemChooser {
         }
         members
     }
+}
+
+/// Returns the configuration that follows `present` with this system and these members.
+fn successor(
+    present: &Configuration,
+    system: SystemSpec,
+    members: Vec<Member>,
+) -> Result<Configuration, MemberFitError> {
+    Ok(present.followed_by(Proposal {
+        system,
+        members,
+        ..present.proposal().clone()
+    })?)
 }
 
 /// Returns the voting members in the order of their numbers.

@@ -121,3 +121,42 @@ fn majorities_let_one_zone_commit_only_if_that_is_accepted() {
         assert_eq!(target.expect("a system").spec().to_string(), expected);
     }
 }
+
+#[test]
+fn a_keyspace_keeps_the_rows_of_its_grid_in_their_regions_through_exchanges() {
+    let present = cluster("grid 3x2 columns/rows", "us us eu eu ap ap ap? us? eu?");
+    let first = follow(&present, "- us eu eu ap ap ap? us eu?").expect("a system");
+    assert_eq!(first.spec().to_string(), "grid [8 2 | 3 4 | 5 6] columns/rows");
+
+    let second = follow(&first, "- us - eu - ap ap us eu").expect("a system");
+    assert_eq!(second.spec().to_string(), "grid [8 2 | 9 4 | 7 6] columns/rows");
+}
+
+#[test]
+fn a_new_voter_waits_as_a_learner_until_a_cell_of_the_grid_is_free() {
+    let present = cluster("grid 2x2 columns/rows", "us us eu eu us?");
+    assert!(follow(&present, "us us eu eu us").expect("a system").is_same(&present));
+
+    let exchanged = follow(&present, "- us eu eu us").expect("a system");
+    assert_eq!(exchanged.spec().to_string(), "grid [5 2 | 3 4] columns/rows");
+    assert!(follow(&present, "- us eu eu us?").is_err());
+}
+
+#[test]
+fn named_voters_inherit_places_in_a_rule_unless_the_log_has_a_goal() {
+    let present = cluster("2 of (1, 2, 3)", "us eu ap us?");
+    let members = cluster("majority", "- eu ap us").members().to_vec();
+    let mut chooser = SystemChooser::default();
+    let inherited: SystemSpec = "2 of (4, 2, 3)".parse().expect("a system");
+    let next = chooser.with_named_members(&present, members.clone());
+    assert_eq!(*next.expect("a system").spec(), inherited);
+
+    chooser.goal = Some(ChooserGoal {
+        survive: Survive::Region,
+        adapt: false,
+        lost: Vec::new(),
+    });
+    let next = chooser.with_named_members(&present, members.clone());
+    assert_eq!(next, chooser.with_members(&present, members));
+    assert_ne!(*next.expect("a system").spec(), inherited);
+}

@@ -3,11 +3,9 @@
 use anyhow::{Context, Result, anyhow};
 use base::text::trimmed;
 use client::survey::cluster_status::ClusterStatus;
-use quorum::{Configuration, ConfigurationError, ErrorLocation, Incarnation, Member, NodeId, Proposal, Role};
+use quorum::{Configuration, ConfigurationError, ErrorLocation, Incarnation, Member, NodeId, Role};
 use settings::normalize::{host_and_port, normalize_member};
 use status::{MemberFitError, SystemChooser};
-
-use super::exchange::exchanged_system;
 
 /// Derives new configurations from the current one.
 pub(super) struct MemberEditor<'a> {
@@ -107,17 +105,7 @@ impl MemberEditor<'_> {
 
     /// Returns the configuration with these members, and with the current quorum system adapted to them.
     pub(super) fn with_members(&self, members: Vec<Member>) -> Result<Configuration> {
-        let fitted = match exchanged_system(self.current, &members).filter(|_| self.chooser.goal.is_none()) {
-            Some(system) => {
-                let proposal = Proposal {
-                    system,
-                    members,
-                    ..self.current.proposal().clone()
-                };
-                self.current.followed_by(proposal).map_err(MemberFitError::Invalid)
-            }
-            None => self.chooser.with_members(self.current, members),
-        };
+        let fitted = self.chooser.with_named_members(self.current, members);
         fitted.map_err(|error| {
             let MemberFitError::Invalid(faults) = error else {
                 return error.into();

@@ -6,7 +6,6 @@ mod activity;
 mod change;
 mod departed;
 mod editor;
-mod exchange;
 mod join;
 mod list;
 mod revocation;
