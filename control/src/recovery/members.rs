@@ -41,6 +41,20 @@ pub fn demote_lost(
     majority_of(present, members).map(Some)
 }
 
+/// Returns a keyspace's `members` after the demotion of the voters that are named in `lost`, and have no vote in the
+/// `cluster`. Returns `None` if it has no such voter.
+#[must_use]
+pub fn follow_demotions(members: &[Member], cluster: &[Member], lost: &[String]) -> Option<Vec<Member>> {
+    let is_learner = |node| cluster.iter().any(|known| known.node == node && !known.role.votes());
+    let mut demoted = members.to_vec();
+    for member in &mut demoted {
+        if lost.contains(&member.name) && is_learner(member.node) {
+            member.role = Role::Learner;
+        }
+    }
+    (demoted != members).then_some(demoted)
+}
+
 /// Returns the change of `default` that gives these fenced nodes new incarnations. It needs no assessment, because their
 /// earlier disks can never vote again.
 ///

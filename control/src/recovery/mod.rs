@@ -45,7 +45,7 @@ pub use error::{RecoveryError, SupersededError};
 pub use evidence::{DiskDefect, DiskRecord, Lineage, MixedLineageError, Survivor};
 pub use history::ConfigurationHistory;
 pub use installation::{Installation, SlotSource};
-pub use members::{demote_lost, readmit};
+pub use members::{demote_lost, follow_demotions, readmit};
 pub use merge::{LogMerge, LossVerdict};
 pub use participant::{Participant, PeerRecordEffect};
 pub use progress::{LogProgress, RejoinProgress};

@@ -241,3 +241,13 @@ fn a_new_node_with_the_number_of_a_removed_one_inherits_nothing() {
         );
     }
 }
+
+#[test]
+fn only_lost_voters_that_the_cluster_has_demoted_become_learners() {
+    let with_learners = |nodes: &[u64]| with_roles(&configuration("majority", &ALL), nodes, Role::Learner);
+    let [keyspace, default, demoted] = [&[][..], &[1, 2], &[1]].map(|nodes| with_learners(nodes).members().to_vec());
+    let lost = [0, 2].map(|index| keyspace[index].name.clone());
+    assert_eq!(follow_demotions(&keyspace, &default, &lost).as_ref(), Some(&demoted));
+    assert_eq!(follow_demotions(&demoted, &default, &lost), None);
+    assert_eq!(follow_demotions(&keyspace, &default, &[]), None);
+}

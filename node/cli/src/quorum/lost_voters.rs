@@ -5,7 +5,8 @@
 //! those voters would wait for them forever, so the same change demotes them.
 
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
-use quorum::{Member, Role};
+use control::recovery::follow_demotions;
+use quorum::Member;
 
 use super::change_client::default_endpoints;
 
@@ -18,35 +19,5 @@ pub(super) fn find_members(keyspace: &ClusterStatus, nodes: &Endpoints) -> Optio
         .filter(|blocker| blocker.needs_administrator())?;
     let default = ClusterStatus::fetch(&default_endpoints(nodes)).ok()?;
     let recovery = default.most_current().recovery.as_ref()?;
-    demote(keyspace.newest().members(), default.newest().members(), &recovery.lost)
-}
-
-/// Demotes the voters that are `lost`, and have no vote in the `cluster`.
-fn demote(members: &[Member], cluster: &[Member], lost: &[String]) -> Option<Vec<Member>> {
-    let mut demoted = members.to_vec();
-    for member in demoted.iter_mut().filter(|member| lost.contains(&member.name)) {
-        if cluster
-            .iter()
-            .any(|known| known.node == member.node && !known.role.votes())
-        {
-            member.role = Role::Learner;
-        }
-    }
-    (demoted != members).then_some(demoted)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::quorum::testing::cluster;
-
-    #[test]
-    fn only_lost_voters_that_the_cluster_has_demoted_become_learners() {
-        let [keyspace, default, demoted] =
-            ["a b c", "a? b? c", "a? b c"].map(|places| cluster("majority", places).members().to_vec());
-        let lost = ["n1", "n3"].map(str::to_owned);
-        assert_eq!(demote(&keyspace, &default, &lost).as_ref(), Some(&demoted));
-        assert_eq!(demote(&demoted, &default, &lost), None);
-        assert_eq!(demote(&keyspace, &default, &[]), None);
-    }
+    follow_demotions(keyspace.newest().members(), default.newest().members(), &recovery.lost)
 }
