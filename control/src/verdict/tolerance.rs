@@ -59,6 +59,12 @@ pub struct ToleranceCache {
 type LinkSearch = (Reachability, BTreeSet<NodeId>, Voters, Vec<Member>);
 
 impl ToleranceCache {
+    /// Returns the tolerance of a configuration while all its voters are up, or `None` if there are too many
+    /// combinations.
+    pub fn with_all_voters(&mut self, configuration: &Configuration) -> Option<Tolerance> {
+        self.tolerance(configuration, configuration.universe(), configuration.members())
+    }
+
     /// Returns a configuration with the members and quorums of `proposal`, but with any epoch.
     pub(super) fn validate(&mut self, proposal: &Proposal) -> Option<Configuration> {
         let is_equal = |known: &&Configuration| *known.spec() == proposal.system && known.members() == proposal.members;

@@ -276,6 +276,10 @@ async fn members_of_a_keyspace_follow_those_of_the_cluster() {
     // Remove the keyspace's leader.
     let told = run_ok(&cluster, &["member", "remove", "n1", "--wait", "60s"]).await;
     assert!(told.contains("node 1 (n1) may be switched off"), "{told}");
+    let outcomes = Vec::from_iter(told.lines().filter(|line| line.contains(" voters, which ")));
+    for keyspace in ["default", "orders"] {
+        assert!(outcomes.iter().any(|line| line.contains(keyspace)), "{told}");
+    }
     cluster.members.remove(0).kill();
     put_with_retry(&cluster, ports[3], put("k", "without the first")).await;
     // This node may learn of the change later than the node that the command contacted.

@@ -25,7 +25,7 @@ use super::learners::{PromotionAdvice, cluster_view};
 use super::show::activation_status;
 use super::steps::Reconfiguration;
 use super::target::{system_text, target_with_chooser, with_system};
-use super::{export, grid, lost_voters, region_names};
+use super::{export, grid, lost_voters, outcome, region_names};
 use crate::keyspace_client::end_goal;
 use crate::output::{exit_code, invalid_usage, is_json, print_step};
 use crate::risk::{RiskKind, UnacceptedRisksError};
@@ -220,6 +220,7 @@ impl ConfigurationChange<'_> {
     fn change(&self, ends_goal: bool) -> Result<()> {
         let (live, after, options, dry_run) = (self.live, self.after, self.options, self.dry_run);
         let before = live.newest();
+        let mut following = Vec::new();
         if before.is_same(after) {
             if dry_run || !is_json() {
                 let text = format!(
@@ -247,6 +248,7 @@ impl ConfigurationChange<'_> {
             };
             comparison.print(dry_run);
             check_risks(&comparison, dry_run)?;
+            following.extend(comparison.following().iter().flat_map(|it| it.keyspaces.clone()));
         }
         if dry_run {
             return Ok(());
@@ -259,7 +261,12 @@ impl ConfigurationChange<'_> {
             ends_goal,
             timeout: options.wait,
         };
-        way.run_removing(before, live.previous().as_ref().unwrap_or(before), after, self.removed)
+        way.run_removing(before, live.previous().as_ref().unwrap_or(before), after, self.removed)?;
+
+        if outcome::changes_quorums(before, after) {
+            outcome::print(way.polled, &following);
+        }
+        Ok(())
     }
 }
 

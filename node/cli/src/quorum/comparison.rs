@@ -165,7 +165,7 @@ impl ConfigComparison<'_> {
         findings.collect()
     }
 
-    fn following(&self) -> &[FollowingReport] {
+    pub(super) fn following(&self) -> &[FollowingReport] {
         self.assessment.map_or(&[], |assessment| &assessment.following)
     }
 

@@ -1,0 +1,166 @@
+//! Reports the quorum systems that a finished change has left, and the failures that they survive.
+
+use std::thread;
+
+use client::survey::admin::{in_keyspace, keyspace_of};
+use control::verdict::{Tolerance, ToleranceCache};
+use quorum::resilience::FailureDomain;
+use quorum::{Configuration, QuorumSystem};
+use serde::Serialize;
+use serde_json::json;
+use settings::keyspace::DEFAULT;
+
+use super::cluster_status::{ClusterStatus, Endpoints};
+use crate::output::print_step_with;
+
+/// How many keyspaces are queried at the same time.
+const MAX_CONCURRENT_QUERIES: usize = 8;
+
+/// What a keyspace has after a change. The field names are those of the step `quorums`.
+#[derive(Debug, PartialEq, Serialize)]
+struct Outcome {
+    system: String,
+    voters: usize,
+    /// The failures that it survives with all voters up; `None` if there are too many combinations to count.
+    tolerance: Option<Tolerance>,
+}
+
+/// Returns whether a change affects the quorums, or the failures that they survive.
+pub(super) fn changes_quorums(before: &Configuration, after: &Configuration) -> bool {
+    let voters = |configuration: &Configuration| {
+        let voters = configuration.members().iter().filter(|member| member.role.votes());
+        Vec::from_iter(voters.map(|it| (it.node, it.role, it.region.clone(), it.zone.clone())))
+    };
+    before.spec() != after.spec() || voters(before) != voters(after)
+}
+
+/// Prints what the keyspace at `nodes` and the `following` ones have now. The change has succeeded already, so a
+/// keyspace that does not respond causes only a warning.
+pub(super) fn print(nodes: &Endpoints, following: &[String]) {
+    let live = match ClusterStatus::fetch(nodes) {
+        Ok(live) => live,
+        Err(error) => return eprintln!("warning: the change is complete, but its result is not shown: {error}"),
+    };
+
+    let addressed = keyspace_of(&live.nodes[0].0).unwrap_or(DEFAULT);
+    let mut configurations = vec![(addressed, live.newest().clone())];
+    for names in following.chunks(MAX_CONCURRENT_QUERIES) {
+        thread::scope(|scope| {
+            let queries = names
+                .iter()
+                .map(|name| scope.spawn(|| fetch_newest(&live, nodes, name)));
+            for (name, query) in names.iter().zip(Vec::from_iter(queries)) {
+                match query.join().ok().flatten() {
+                    Some(configuration) => configurations.push((name, configuration)),
+                    None => eprintln!("warning: no replica of the keyspace {name} has reported its quorum system"),
+                }
+            }
+        });
+    }
+
+    for (outcome, names) in group(&configurations) {
+        let mut fields = json!(outcome);
+        fields["keyspaces"] = json!(names);
+        print_step_with("quorums", &outcome.describe(&names), fields);
+    }
+}
+
+/// Returns the newest configuration of a keyspace. Only the nodes in `live` are queried, because others may time out.
+fn fetch_newest(live: &ClusterStatus, nodes: &Endpoints, name: &str) -> Option<Configuration> {
+    let endpoints = live.nodes.iter().filter_map(|(node, _)| in_keyspace(node, name).ok());
+    let replicas = Endpoints {
+        endpoints: endpoints.collect(),
+        ..nodes.clone()
+    };
+    Some(ClusterStatus::fetch(&replicas).ok()?.newest().clone())
+}
+
+/// Returns each distinct outcome with the names of its keyspaces.
+fn group<'a>(configurations: &[(&'a str, Configuration)]) -> Vec<(Outcome, Vec<&'a str>)> {
+    let mut tolerances = ToleranceCache::default();
+    let mut groups: Vec<(Outcome, Vec<&str>)> = Vec::new();
+    for (name, configuration) in configurations {
+        let outcome = Outcome {
+            system: configuration.spec().to_string(),
+            voters: configuration.universe().len(),
+            tolerance: tolerances.with_all_voters(configuration),
+        };
+        match groups.iter_mut().find(|(known, _)| *known == outcome) {
+            Some((_, names)) => names.push(name),
+            None => groups.push((outcome, vec![name])),
+        }
+    }
+    groups
+}
+
+impl Outcome {
+    fn describe(&self, keyspaces: &[&str]) -> String {
+        let verb = if keyspaces.len() == 1 { "has" } else { "have" };
+        let plural = if self.voters == 1 { "" } else { "s" };
+        let Outcome { system, voters, .. } = self;
+        let text = format!("{} now {verb} {system} on {voters} voter{plural}", keyspaces.join(", "));
+
+        match self.tolerance {
+            Some(tolerance) => format!("{text}, which {}", describe_tolerance(tolerance)),
+            None => text,
+        }
+    }
+}
+
+fn describe_tolerance(tolerance: Tolerance) -> String {
+    let mut survived = Vec::new();
+    for domain in FailureDomain::ALL {
+        match tolerance.of(domain) {
+            0 if survived.is_empty() => return format!("the loss of one {domain} can stop"),
+            0 => {
+                let survived = survived.join(" or ");
+                return format!("survives the loss of any {survived}, but not of every {domain}");
+            }
+            1 => survived.push(format!("1 {domain}")),
+            count => survived.push(format!("{count} {domain}s")),
+        }
+    }
+    format!("survives the loss of any {}", survived.join(" or "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::quorum::testing::cluster;
+
+    const SIX: &str = "us:a eu:a ap:a us:b eu:b ap:b";
+
+    #[test]
+    fn keyspaces_with_the_same_outcome_share_a_line() {
+        let configurations = [
+            ("default", cluster("majority", SIX)),
+            ("orders", cluster("counts 5/2", SIX)),
+            ("users", cluster("majority", SIX)),
+            ("mail", cluster("majority", "us eu?")),
+        ];
+        let groups = group(&configurations);
+        assert_eq!(
+            Vec::from_iter(groups.iter().map(|(outcome, names)| outcome.describe(names))),
+            [
+                "default, users now have majority on 6 voters, which survives the loss of any 2 nodes or 2 zones or \
+                 1 region",
+                "orders now has counts 5/2 on 6 voters, which survives the loss of any 1 node or 1 zone, but not of \
+                 every region",
+                "mail now has majority on 1 voter, which the loss of one node can stop",
+            ]
+        );
+    }
+
+    #[test]
+    fn only_voters_and_the_system_change_the_quorums() {
+        let before = cluster("majority", "us eu ap");
+        for (system, places, expected) in [
+            ("majority", "us eu ap us?", false),
+            ("majority", "us eu ap us", true),
+            ("majority", "us eu eu", true),
+            ("counts 2/2", "us eu ap", true),
+        ] {
+            assert_eq!(changes_quorums(&before, &cluster(system, places)), expected, "{places}");
+        }
+    }
+}
