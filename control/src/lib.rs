@@ -15,6 +15,7 @@
 //! | [`full_disks`] | when members vote on their disk reserves, and when puts are rejected |
 //! | [`permits`] | when a node may stop, and which keyspaces stop with it |
 //! | [`join`] | whether an empty disk is admitted, and whether a new member becomes a voter |
+//! | [`member_names`] | whether a change may give a member another name |
 //! | [`node_access`] | which calls a node may make, and whether its certificates may be revoked |
 //! | [`recovery`] | how logs continue after a lost quorum, and whether acknowledged writes can be lost |
 //! | [`replicas`] | which replicas a node starts, stops and erases |
@@ -37,6 +38,7 @@ pub mod full_disks;
 pub mod join;
 pub mod leadership;
 pub mod links;
+pub mod member_names;
 pub mod mutant;
 pub mod node_access;
 pub mod permits;

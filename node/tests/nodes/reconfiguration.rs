@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{
-    LeaseKeepAliveRequest, LeaseKeepAliveResponse, MemberAddRequest, MemberPromoteRequest, RangeRequest,
+    LeaseKeepAliveRequest, LeaseKeepAliveResponse, MemberAddRequest, MemberPromoteRequest, MemberUpdateRequest,
+    RangeRequest,
 };
 use quorum::{NodeId, Proposal, Role};
 use relay::rtt::RttTable;
@@ -19,7 +20,7 @@ use tonic::{Code, Streaming};
 
 use crate::history::RecordingClients;
 use crate::out_of_service::next_endpoint::assert_redirected;
-use crate::support::admin::{issue_certificate, move_leader, run_ok, synod};
+use crate::support::admin::{issue_certificate, move_leader, run_failing, run_ok, synod};
 use crate::support::writer::{Writers, assert_all_present};
 use crate::support::{Cluster, Member, TIMEOUT, put};
 use crate::watches::script::Watcher;
@@ -301,6 +302,33 @@ async fn risky_or_outdated_change_is_rejected_with_a_reason() {
     // A request based on an older configuration is rejected.
     let late = member.post("/v1/reconfigure", &body).await.expect("it answers");
     assert!(late.contains("the newest configuration has epoch 2"), "{late}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_api_renames_a_member() {
+    const REASON: &str = "node 2 cannot be renamed";
+    let cluster = Cluster::start(3, "majority").await;
+    let file = "[[member]]\nnode = 1\n[[member]]\nnode = 2\nname = \"other\"\n[[member]]\nnode = 3\n";
+    std::fs::write(cluster.directory.path().join("renamed.toml"), file).expect("written");
+    let complaint = run_failing(&cluster, &["quorum", "apply", "renamed.toml"]).await;
+    assert!(complaint.contains(REASON), "{complaint}");
+
+    let member = &cluster.members[0];
+    let status = member.status().await.expect("it answers");
+    let mut proposal = status.newest().expect("it has one").configuration.clone();
+    proposal.epoch.0 += 1;
+    "other".clone_into(&mut proposal.members[1].name);
+    let body = serde_json::json!({ "configuration": proposal }).to_string();
+    let answer = member.post("/v1/reconfigure", &body).await.expect("it answers");
+    assert!(answer.contains(REASON), "{answer}");
+
+    let update = MemberUpdateRequest {
+        id: 2,
+        peer_ur_ls: vec![format!("http://{}?name=other", proposal.members[1].address)],
+    };
+    let mut etcd = ClusterClient::new(member.connect().await);
+    let error = etcd.member_update(update).await.expect_err("it renames a member");
+    assert!(error.message().contains(REASON), "{error}");
 }
 
 /// Every API on every node must reject the promotion, because with such a voter the next node failure would stop the

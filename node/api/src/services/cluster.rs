@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 
 use base::text::trimmed;
 use control::assessment::{Refusal, Risk, is_complete};
+use control::member_names::{check_names, placeholder_name};
 use engine::requests::{AssessedChange, RequestError};
 use paxos::{ChangeRejection, RejectionReason, RiskWaivers, UnknownOutcome};
 use proto::etcdserverpb::cluster_server::Cluster;
@@ -280,6 +281,8 @@ fn checked_configuration(
     members: Vec<quorum::Member>,
     status: &NodeStatus,
 ) -> Result<Configuration, Status> {
+    check_names(present.members(), &members, status.genesis.as_ref())
+        .map_err(|error| Status::failed_precondition(format!("synod: {error}")))?;
     let next = status.system_chooser().with_members(present, members);
     next.map_err(|error| match error {
         MemberFitError::Invalid(faults) => Status::failed_precondition(format!(
@@ -461,7 +464,7 @@ impl PeerUrl {
         Ok(quorum::Member {
             node,
             incarnation,
-            name: self.name.clone().unwrap_or_else(|| format!("node-{node}")),
+            name: self.name.clone().unwrap_or_else(|| placeholder_name(node)),
             zone: self.zone.clone().unwrap_or_else(|| region.clone()),
             region,
             address: self.address.clone(),

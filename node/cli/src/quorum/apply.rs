@@ -12,6 +12,7 @@ use client::survey::admin::{AdminCredentials, keyspace_of};
 use client::survey::cluster_status::Endpoints;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use control::assessment::Risk;
+use control::member_names::check_names;
 use quorum::{ChangeObstacle, Configuration, Member, SystemSpec};
 
 use settings::{document, parse_duration};
@@ -123,6 +124,8 @@ fn apply_text(apply: &ApplyArgs, name: &str, text: &str) -> Result<()> {
             None => error,
         }
     })?;
+    // Nodes of 0.6.0 do not check the names themselves.
+    check_names(before.members(), after.members(), live.most_current().genesis.as_ref())?;
     let values = document::parse(name, text).0;
     let names_system = values.contains_key("system");
     if names_system && *after.spec() == SystemSpec::Majority && may_await_rejoin(nodes) {

@@ -2,6 +2,7 @@
 
 use admin_api::reconfigure::{ChangeRequest, ChangeResponse};
 use control::assessment::Risk;
+use control::member_names::check_names;
 use engine::peer_versions;
 use engine::requests::{ConfigChange, RequestError};
 use paxos::{ChangeRejection, RejectionReason};
@@ -114,13 +115,15 @@ fn validate(state: &AdminState, proposal: Proposal) -> Result<Configuration, Str
     let next = Configuration::new(proposal).map_err(|faults| {
         format!("{faults}. Correct the configuration; `synod quorum check FILE` tests one without a cluster")
     })?;
+    let status = state.requests.status();
+    check_names(status.newest_members(), next.members(), status.genesis.as_ref()).map_err(|error| error.to_string())?;
     let conflict = state
         .others
         .as_ref()
         .and_then(|others| others.host_name_conflict(next.members()));
     conflict
         .or_else(|| find_revoked_newcomer(state, &next))
-        .or_else(|| unsupported_reason(&state.requests.status(), &next))
+        .or_else(|| unsupported_reason(&status, &next))
         .map_or(Ok(next), Err)
 }
 
