@@ -11,6 +11,7 @@
 //! | [`change_lock`] | which of two concurrent changes waits for the other |
 //! | [`comparison`] | whether the replicas of a log are equal, and which one is repaired |
 //! | [`controller`] | how a leader moves its log to the right members and quorum system |
+//! | [`export`] | whether an exported file would undo later changes |
 //! | [`leadership`] | how reluctant a node is to lead, and when a leader gives way |
 //! | [`full_disks`] | when members vote on their disk reserves, and when puts are rejected |
 //! | [`permits`] | when a node may stop, and which keyspaces stop with it |
@@ -34,6 +35,7 @@ pub mod auth_version;
 pub mod change_lock;
 pub mod comparison;
 pub mod controller;
+pub mod export;
 pub mod full_disks;
 pub mod join;
 pub mod leadership;

@@ -24,6 +24,7 @@ mod demo;
 mod drain_and_renewal;
 mod encrypted_backup;
 mod etcd_semantics;
+mod exported_files;
 mod failover;
 mod first_start;
 mod from_etcd;

@@ -1,7 +1,8 @@
 //! `synod quorum apply`: changes a cluster's configuration.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -12,9 +13,11 @@ use client::survey::admin::{AdminCredentials, keyspace_of};
 use client::survey::cluster_status::Endpoints;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use control::assessment::Risk;
+use control::export::{FileChange, Origin};
 use control::member_names::check_names;
 use quorum::{ChangeObstacle, Configuration, Member, SystemSpec};
 
+use settings::keyspace::DEFAULT;
 use settings::{document, parse_duration};
 use status::GoalStatus;
 
@@ -26,7 +29,7 @@ use super::learners::{PromotionAdvice, cluster_view};
 use super::show::activation_status;
 use super::steps::Reconfiguration;
 use super::target::{system_text, target_with_chooser, with_system};
-use super::{export, grid, lost_voters, outcome, region_names};
+use super::{export, grid, lost_voters, origin, outcome, region_names};
 use crate::keyspace_client::end_goal;
 use crate::output::{exit_code, invalid_usage, is_json, print_step};
 use crate::risk::{RiskKind, UnacceptedRisksError};
@@ -39,6 +42,10 @@ without `role`, which becomes a voter. `synod quorum show --export` prints the c
 cluster assigns epochs and incarnations itself. New voters join as learners, and are promoted once they have caught \
 up. If the keyspace has a survival goal, a file without `system` keeps it, and the system is derived for the new \
 members. --system, or a file with another `system`, ends the goal.
+
+An exported file records its cluster, keyspace, epoch and values in a comment. It is rejected if it is from another \
+cluster or keyspace, or if a value that you have not edited would undo a later change. After a change, the command \
+updates that comment in the file, so that you can edit and apply the file again.
 
 The system `grid` makes each region a row, or each zone if there is only one region. It shows the variants of that \
 grid, and takes the one that survives most.
@@ -65,6 +72,9 @@ pub(super) struct ApplyArgs {
     /// The new quorum system, instead of a file
     #[arg(long, value_name = "SYSTEM", conflicts_with = "file")]
     system: Option<String>,
+    /// Applies an exported file even if it undoes later changes, or is from another cluster
+    #[arg(long, conflicts_with = "system")]
+    overwrite: bool,
     /// Shows the effect of the change without making it
     #[arg(long)]
     dry_run: bool,
@@ -98,7 +108,8 @@ pub(super) fn run(apply: &ApplyArgs) -> ExitCode {
 fn apply_text(apply: &ApplyArgs, name: &str, text: &str) -> Result<()> {
     let nodes = &apply.common.admin;
     let live = ClusterStatus::fetch_all(nodes)?;
-    export::check_keyspace(name, text, keyspace_of(&live.nodes[0].0))?;
+    let keyspace = keyspace_of(&live.nodes[0].0);
+    export::check_keyspace(name, text, keyspace)?;
     let before = live.newest();
     let advice = || {
         let system = apply.system.as_deref()?;
@@ -124,10 +135,20 @@ fn apply_text(apply: &ApplyArgs, name: &str, text: &str) -> Result<()> {
             None => error,
         }
     })?;
-    // Nodes of 0.6.0 do not check the names themselves.
-    check_names(before.members(), after.members(), live.most_current().genesis.as_ref())?;
     let values = document::parse(name, text).0;
     let names_system = values.contains_key("system");
+    let requested = FileChange {
+        cluster: &live.most_current().cluster,
+        keyspace: keyspace.unwrap_or(DEFAULT),
+        present: before,
+        next: &after,
+        names_system,
+    };
+    if !apply.overwrite {
+        check_origin(name, text, &requested)?;
+    }
+    // Nodes of 0.6.0 do not check the names themselves.
+    check_names(before.members(), after.members(), live.most_current().genesis.as_ref())?;
     if names_system && *after.spec() == SystemSpec::Majority && may_await_rejoin(nodes) {
         eprintln!(
             "warning: `synod recover --rejoin` replaces the majorities that the recovery has chosen. To keep \
@@ -147,7 +168,52 @@ fn apply_text(apply: &ApplyArgs, name: &str, text: &str) -> Result<()> {
     change.run().map_err(|error| match advice() {
         Some(advice) => advice.explain_risks(error, nodes),
         None => error,
-    })
+    })?;
+    if let Some(path) = apply.file.as_deref().filter(|_| !apply.dry_run) {
+        update_origin(path, text, &requested, &live.known_endpoints(nodes));
+    }
+    Ok(())
+}
+
+/// Fails if the file was exported from another log, or would undo later changes.
+fn check_origin(name: &str, text: &str, change: &FileChange<'_>) -> Result<()> {
+    let reject = |reason: &dyn Display| {
+        anyhow!("{name} is rejected: {reason}. Export and edit it again, or pass --overwrite to apply it as it is")
+    };
+    let Some(origin) = origin::read(text).map_err(|error| reject(&error))? else {
+        return Ok(());
+    };
+    origin.check(change).map_err(|error| reject(&error))?;
+
+    if !origin.describes(change.present) && !change.present.is_same(change.next) {
+        eprintln!(
+            "warning: {name} is from epoch {}, and the configuration has changed since then",
+            origin.epoch()
+        );
+    }
+    Ok(())
+}
+
+/// Records in an exported file that it has been applied. Otherwise a later run could not tell the file's own changes,
+/// which an edit may revert, from those that others have made since.
+fn update_origin(path: &Path, text: &str, change: &FileChange<'_>, nodes: &Endpoints) {
+    let Some(line) = origin::find_line(text) else { return };
+    let is_current = |origin: Origin| origin.describes(change.next) && origin.check(change).is_ok();
+    if origin::read(text).ok().flatten().is_some_and(is_current) {
+        return;
+    }
+
+    // A change may take several epochs.
+    let live = ClusterStatus::fetch(nodes).ok();
+    let newest = live.as_ref().map(ClusterStatus::newest);
+    let applied = newest.filter(|it| it.is_same(change.next)).unwrap_or(change.next);
+    let name = path.display();
+    match origin::update(path, line, &Origin::new(change.cluster, change.keyspace, applied)) {
+        Ok(()) => eprintln!("note: {name} now records that it is from epoch {}", applied.epoch()),
+        Err(error) => eprintln!(
+            "warning: {name} cannot record that it was applied: {error}. Export it again before you edit it further"
+        ),
+    }
 }
 
 /// Returns whether the lost nodes of a recovery may have yet to rejoin. Only the status of `default` shows that.

@@ -1,24 +1,28 @@
 //! Writes a configuration as a file for `synod quorum apply`.
 
 use anyhow::{Result, ensure};
+use control::export::Origin;
 use quorum::Configuration;
 use settings::document;
 use settings::keyspace::DEFAULT;
 use toml::Value;
 
+use super::origin;
+
 /// The key that names the keyspace for which a file is meant.
 pub(super) const KEYSPACE_KEY: &str = "keyspace";
 
-/// Returns the file. It has no epoch and no incarnations, so it stays valid when a disk is replaced.
+/// Returns the file. It has no incarnations, so it stays valid when a disk is replaced.
 ///
 /// With a survival goal, the system is a comment, because applying it with other members would end the goal.
-pub(super) fn to_file(configuration: &Configuration, keyspace: Option<&str>, has_goal: bool) -> String {
+pub(super) fn to_file(configuration: &Configuration, cluster: &str, keyspace: Option<&str>, has_goal: bool) -> String {
     let flag = keyspace.map(|name| format!(" --keyspace {name}")).unwrap_or_default();
     let mut text = format!(
-        "# The configuration of epoch {}. Edit it, and run: synod quorum apply FILE{flag}\n\
+        "# Edit this file, and run: synod quorum apply FILE{flag}\n\
          # A member without a table is removed. An existing member needs only its name, and a learner also its \
-         role.\n\n",
-        configuration.epoch()
+         role.\n\
+         # The next line keeps the file from undoing later changes. Applying the file updates it.\n{}\n\n",
+        origin::format(&Origin::new(cluster, keyspace.unwrap_or(DEFAULT), configuration))
     );
     if let Some(name) = keyspace {
         text += &format!("{KEYSPACE_KEY} = {}\n", quote(name));
@@ -73,12 +77,12 @@ mod tests {
     #[test]
     fn the_file_of_a_keyspace_applies_only_to_that_keyspace() {
         let configuration = cluster("majority", "us eu ap");
-        let file = to_file(&configuration, Some("orders"), true);
+        let file = to_file(&configuration, "shop", Some("orders"), true);
         assert!(file.contains("apply FILE --keyspace orders\n"), "{file}");
         assert!(check_keyspace("f", &file, Some("orders")).is_ok());
         for other in [None, Some("users")] {
             assert!(check_keyspace("f", &file, other).is_err(), "{other:?}");
-            assert!(check_keyspace("f", &to_file(&configuration, None, false), other).is_ok());
+            assert!(check_keyspace("f", &to_file(&configuration, "shop", None, false), other).is_ok());
         }
     }
 
@@ -89,7 +93,8 @@ mod tests {
         replaced.members[1].incarnation = Incarnation(2);
         let replaced = exported.followed_by(replaced).expect("safe");
         for has_goal in [false, true] {
-            let file = to_file(&exported, Some("orders"), has_goal);
+            let file = to_file(&exported, "shop", Some("orders"), has_goal);
+            assert_eq!(origin::read(&file), Ok(Some(Origin::new("shop", "orders", &exported))));
             assert_eq!(file.contains("\nsystem = "), !has_goal, "{file}");
             for now in [&exported, &replaced] {
                 assert!(target("f", &file, now).expect("valid").is_same(now), "{file}");

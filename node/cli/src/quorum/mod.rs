@@ -10,6 +10,7 @@ mod grid;
 pub(crate) mod learners;
 mod lost_voters;
 pub(crate) mod membership;
+mod origin;
 mod outcome;
 mod plan;
 mod plan_table;

@@ -44,7 +44,8 @@ pub(super) fn run(show: &ShowArgs) -> ExitCode {
     };
     if show.export {
         let keyspace = keyspace_of(&live.nodes[0].0);
-        let file = export::to_file(live.newest(), keyspace, live.most_current().goal.is_some());
+        let status = live.most_current();
+        let file = export::to_file(live.newest(), &status.cluster, keyspace, status.goal.is_some());
         print_result(&file, json!({ "epoch": live.newest().epoch(), "toml": file }));
     } else if is_json() {
         print_json(to_json(&live));
