@@ -20,6 +20,7 @@
 //! | [`node_access`] | which calls a node may make, and whether its certificates may be revoked |
 //! | [`recovery`] | how logs continue after a lost quorum, and whether acknowledged writes can be lost |
 //! | [`replicas`] | which replicas a node starts, stops and erases |
+//! | [`steps`] | the next step of a requested change, and whether another change conflicts with it |
 //! | [`system_chooser`] | the quorum system that goes with a change of members |
 //! | [`serving`] | whether a node can serve a keyspace as its present replicas do |
 //! | [`auth_version`] | whether a lagging node has authorized a call with the current users |
@@ -47,6 +48,7 @@ pub mod permits;
 pub mod recovery;
 pub mod replicas;
 pub mod serving;
+pub mod steps;
 pub mod system_chooser;
 pub mod verdict;
 pub mod view;

@@ -8,7 +8,7 @@ mod revocation;
 use quorum::NodeId;
 use status::NodeStatus;
 
-use crate::support::admin::{issue_certificate, run_ok, run_until};
+use crate::support::admin::{issue_certificate, run_ok, run_until, words};
 use crate::support::observe::eventually;
 use crate::support::writer::Writers;
 use crate::support::{Cluster, Member};
@@ -100,4 +100,39 @@ async fn a_newcomer_becomes_a_voter_once(cluster: &mut Cluster) {
     )
     .await;
     run_ok(cluster, &["member", "list"]).await;
+}
+
+/// Starts three voters with the keyspace `orders`, in the regions `region-4`, `b` and `c`.
+async fn start_three_regions() -> Cluster {
+    let mut cluster = Cluster::prepare_in_regions(&["region-4", "b", "c"], "majority");
+    cluster.set("self_join.role=voter");
+    cluster.bootstrap().await;
+    let create = words("keyspace create orders --home=b --system=majority");
+    run_until(&cluster, &create, "is led from").await;
+    cluster
+}
+
+/// Starts n4 in the region of n1. It stays a learner, because majorities would depend on that region.
+async fn add_waiting_learner(cluster: &mut Cluster) {
+    issue_certificate(cluster, 4).await;
+    let address = cluster.add_joining_node(4);
+    let founders = std::fs::read_to_string(cluster.members[0].settings()).expect("they were written");
+    let newcomer = &mut cluster.members[3];
+    newcomer.configure(&founders[founders.find("[[member]]").expect("they are listed")..]);
+    newcomer.arguments = ["--node=n4", "--set=cluster=test"].map(str::to_owned).into();
+    newcomer.set("self_join.role=voter");
+    newcomer.set(&format!("self_join.address={address}"));
+    newcomer.start(false);
+    cluster.await_message(3, "An administrator decides").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removal_succeeds_although_it_lets_a_learner_promote_itself() {
+    let mut cluster = start_three_regions().await;
+    add_waiting_learner(&mut cluster).await;
+
+    let removal = words("member remove n1 --accept-risk one-node-stops --wait 60s");
+    let removed = run_ok(&cluster, &removal).await;
+    assert!(removed.contains("node 1 (n1) may be switched off"), "{removed}");
+    await_voter(&cluster, 4, 1).await;
 }

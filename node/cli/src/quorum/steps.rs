@@ -1,9 +1,9 @@
 //! Requests a reconfiguration, and reports its progress.
 //!
 //! The command keeps no state of its own. The nodes report the progress of a change, so running the same command again
-//! resumes it.
+//! resumes it. [`control::steps`] decides each step.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
@@ -11,8 +11,9 @@ use admin_api::reconfigure::{ChangeRequest, ChangeResponse};
 use anyhow::{Result, anyhow, bail};
 use client::admin::AdminClient;
 use client::survey::admin::{AdminCredentials, keyspace_of, split_keyspace};
+use control::steps::{LogProgress, RequestedChange, Step, is_promoted_towards};
 use indicatif::ProgressBar;
-use quorum::{Configuration, Member, MemberChange};
+use quorum::{Configuration, Member};
 use serde_json::{Value, json};
 use status::NodeStatus;
 
@@ -53,14 +54,6 @@ struct ProgressReporter {
     in_force: bool,
     retired: Option<u64>,
     last_wait: String,
-}
-
-/// The next action towards the target configuration.
-enum ReconfigureAction {
-    /// Request this configuration.
-    Request(Configuration),
-    /// Wait for this condition.
-    Wait(String),
 }
 
 /// The members that a change removes or replaces.
@@ -150,9 +143,7 @@ impl Reconfiguration<'_> {
             ProgressReporter::new(),
             MembershipTracker::removing(&departures.members),
         );
-        let (mut expected, mut goal) = (before.clone(), goal.clone());
-        // The last requested configuration. It may be chosen long after its response was lost.
-        let mut asked: Option<Configuration> = None;
+        let mut change = RequestedChange::new(before, goal, self.ends_goal);
         loop {
             if started_at.elapsed() > self.timeout {
                 bail!(
@@ -161,72 +152,53 @@ impl Reconfiguration<'_> {
                     reporter.last_wait
                 );
             }
-            match ClusterStatus::fetch(self.polled) {
-                Err(error) => reporter.waiting(&error.to_string()),
-                Ok(live) if live.newest().epoch() < expected.epoch() => {
-                    reporter.waiting("the nodes have not learned of the change yet")
-                }
-                Ok(live) if asked.as_ref() == Some(live.newest()) => {
-                    expected = live.newest().clone();
-                    asked = None;
+
+            let live = match ClusterStatus::fetch(self.polled) {
+                Ok(live) => live,
+                Err(error) => {
+                    reporter.waiting(&error.to_string());
+                    std::thread::sleep(POLL_INTERVAL);
                     continue;
                 }
-                Ok(live) if live.newest() != &expected && is_reweighted(&live, &expected, asked.as_ref()) => {
-                    goal = self.rebased(&live, &goal)?;
-                    (expected, asked) = (live.newest().clone(), None);
+            };
+
+            match change.advance(&self.log_progress(&live))? {
+                Step::AwaitNodes => reporter.waiting("the nodes have not learned of the change yet"),
+                Step::AwaitRetirement => {
+                    self.report_progress(&live, &mut reporter);
+                }
+                Step::AwaitLearners(lagging) => reporter.waiting(&describe_lagging(&live, &lagging)),
+                Step::Request(configuration) => {
+                    if self.request(&live, &configuration, &mut reporter)? {
+                        change.on_chosen(configuration);
+                    }
                     continue;
                 }
-                Ok(live) if is_promoted_towards(&expected, live.newest(), &goal) => {
-                    goal = live.newest().followed_by(goal.proposal().clone())?;
-                    (expected, asked) = (live.newest().clone(), None);
-                    continue;
-                }
-                // The goal has been reached, and the newer configuration is not a conflict: a keyspace's leader starts
-                // its next membership change as soon as the requested one is complete.
-                Ok(live) if live.newest() != &expected && expected.is_same(&goal) && self.keyspace().is_some() => {
-                    return finish(&reporter, &departures, &expected, self.keyspace(), &[]);
-                }
-                Ok(live) if live.newest() != &expected => {
-                    bail!(
-                        "the configuration was changed concurrently: it is now epoch {} ({}). See `synod member list`, \
-                         and repeat the command if it is still wanted",
-                        live.newest().epoch(),
-                        live.newest().spec()
-                    );
-                }
-                Ok(live) if live.newest().is_same(&goal) => {
+                Step::Reached => {
                     if self.report_progress(&live, &mut reporter)
                         && let Some(stuck) = self.poll_keyspaces(&live, &mut following, &mut reporter)
                     {
                         return finish(&reporter, &departures, live.newest(), self.keyspace(), &stuck);
                     }
                 }
-                Ok(live) if is_changing(&live) => {
-                    self.report_progress(&live, &mut reporter);
-                }
-                Ok(live) => match next(&live, &goal)? {
-                    ReconfigureAction::Wait(what) => reporter.waiting(&what),
-                    ReconfigureAction::Request(configuration) => {
-                        asked = Some(configuration.clone());
-                        if self.request(&live, &configuration, &mut reporter)? {
-                            expected = configuration;
-                        }
-                        continue;
-                    }
-                },
+                Step::Superseded => return finish(&reporter, &departures, change.expected(), self.keyspace(), &[]),
             }
             std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Returns the configuration to aim for instead of `target`, after the leader has changed the weights.
-    fn rebased(&self, live: &ClusterStatus, target: &Configuration) -> Result<Configuration> {
-        if self.ends_goal {
-            return Ok(live.newest().followed_by(target.proposal().clone())?);
+    fn log_progress<'a>(&self, live: &'a ClusterStatus) -> LogProgress<'a> {
+        let mut lags = BTreeMap::new();
+        if let Some(leader) = live.leader() {
+            lags.extend(leader.members.iter().map(|it| (it.node, leader.lag_of(it.node))));
         }
-        Ok(live
-            .system_chooser()
-            .with_members(live.newest(), target.members().to_vec())?)
+        LogProgress {
+            newest: live.newest(),
+            is_changing: is_changing(live),
+            is_default: self.keyspace().is_none(),
+            chooser: live.system_chooser(),
+            lags,
+        }
     }
 
     /// Returns the keyspace that is changed, unless it is `default`.
@@ -450,23 +422,6 @@ fn report_removed_nodes(
     }
 }
 
-/// Returns whether the newest configuration differs from the `expected` or the `asked` one only by what a leader
-/// changes for a survival goal.
-fn is_reweighted(live: &ClusterStatus, expected: &Configuration, asked: Option<&Configuration>) -> bool {
-    let mut known = std::iter::once(expected).chain(asked);
-    live.most_current().goal.is_some() && known.any(|known| known.members() == live.newest().members())
-}
-
-/// Returns whether `newest` differs from `expected` only by promotions that `goal` has too. New nodes promote
-/// themselves, possibly while the command runs.
-fn is_promoted_towards(expected: &Configuration, newest: &Configuration, goal: &Configuration) -> bool {
-    let changes = newest.member_changes(expected);
-    let is_wanted = |(member, changes): &(Member, Vec<MemberChange>)| {
-        *changes == [MemberChange::Promoted] && goal.member(member.node).is_some_and(|it| it.role == member.role)
-    };
-    newest.spec() == expected.spec() && !changes.is_empty() && changes.iter().all(is_wanted)
-}
-
 /// Returns whether the previous configuration is still needed. The leader's status decides. Without a leader, the
 /// result is true only if all responding nodes say so.
 fn is_changing(live: &ClusterStatus) -> bool {
@@ -476,53 +431,11 @@ fn is_changing(live: &ClusterStatus) -> bool {
     }
 }
 
-/// Returns the next configuration on the way to `goal`, or the condition to wait for first.
-fn next(live: &ClusterStatus, goal: &Configuration) -> Result<ReconfigureAction> {
-    let newest = live.newest();
-    let next = newest.next_step_towards(goal)?;
-    if let Some(leader) = live.leader() {
-        let voters = next.new_voters(newest).into_iter();
-        let late: Vec<String> = voters.filter_map(|member| lag(leader, newest, member)).collect();
-        if !late.is_empty() {
-            return Ok(ReconfigureAction::Wait(format!(
-                "learners are catching up: {}",
-                late.join(", ")
-            )));
-        }
-    }
-    Ok(ReconfigureAction::Request(next))
-}
-
-/// Describes how far a learner lags behind the leader, if that is more than `alpha` slots.
-fn lag(leader: &NodeStatus, newest: &Configuration, member: &Member) -> Option<String> {
-    newest.index_of(member.node, member.incarnation)?;
-    leader.member(member.node)?;
-    match leader.lag_of(member.node) {
-        Some(behind) if behind <= newest.alpha() => None,
-        Some(behind) => Some(format!("{} is {behind} slots behind", member.name)),
-        None => Some(leader.wait_advice(member.node)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::quorum::testing::cluster;
-
-    #[test]
-    fn only_a_promotion_that_the_command_makes_too_is_no_conflict() {
-        let expected = cluster("majority", "us eu ap us? eu? ap?");
-        let goal = cluster("majority", "us eu ap us eu ap?");
-        for (system, newest, is_compatible) in [
-            ("majority", "us eu ap us eu? ap?", true),
-            ("majority", "us eu ap us eu ap?", true),
-            ("majority", "us eu ap us? eu? ap?", false),
-            ("majority", "us eu ap us eu? ap", false),
-            ("majority", "us eu ap us eu?", false),
-            ("counts 3/2", "us eu ap us eu? ap?", false),
-        ] {
-            let found = is_promoted_towards(&expected, &cluster(system, newest), &goal);
-            assert_eq!(found, is_compatible, "{system}: {newest}");
-        }
-    }
+/// Describes the learners for which a promotion waits.
+fn describe_lagging(live: &ClusterStatus, lagging: &[(Member, Option<u64>)]) -> String {
+    let learners = lagging.iter().map(|(member, lag)| match lag {
+        Some(slots) => format!("{} is {slots} slots behind", member.name),
+        None => live.most_current().wait_advice(member.node),
+    });
+    format!("learners are catching up: {}", Vec::from_iter(learners).join(", "))
 }
