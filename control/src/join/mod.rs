@@ -10,7 +10,9 @@
 //! | the admitted node, once | [`PromotionPlan::after_admission`] | stores a due promotion on its disk |
 //! | that node, until it is a voter | [`promote`] | reconfigures `default` |
 //! | a node with a join document instead | [`judge_document`] | creates its data directory |
+//! | a command that removes members | [`find_removed_quorum`] | warns that they could bootstrap again |
 
+mod bootstrap;
 mod document;
 mod history;
 mod promotion;
@@ -19,6 +21,7 @@ mod tests;
 
 use quorum::{Configuration, ConfigurationErrors, Member, NodeId, Role};
 
+pub use bootstrap::find_removed_quorum;
 pub use document::{DocumentVerdict, StartReport, judge_document};
 pub use history::MemberHistory;
 pub use promotion::{PromotionError, PromotionPlan, UnsafePromotionError, promote, target_role};

@@ -240,3 +240,24 @@ fn only_a_learner_that_has_never_run_promotes_itself() {
         );
     }
 }
+
+#[test]
+fn removed_initial_members_are_named_once_they_form_both_initial_quorums() {
+    let only = |nodes: &[u64]| {
+        let mut proposal = cluster("majority", "a").default.configurations[0].proposal().clone();
+        proposal.members = nodes.iter().map(|node| member(*node, 'a')).collect();
+        Configuration::new(proposal).expect("safe")
+    };
+    for (system, before, after, expected) in [
+        ("majority", &[1, 2, 3, 4][..], &[2, 3, 4][..], &[][..]),
+        ("majority", &[2, 3, 4], &[3, 4], &[1, 2]),
+        ("majority", &[1, 2, 3, 4], &[4], &[1, 2, 3]),
+        ("majority", &[4, 5], &[5], &[]),
+        ("counts 3/1", &[2, 3, 4], &[3, 4], &[]),
+    ] {
+        let genesis = cluster(system, "aaa").default.configurations.remove(0);
+        let found = find_removed_quorum(&genesis, &only(before), &only(after));
+        let found: Vec<u64> = found.iter().map(|member| member.node.0).collect();
+        assert_eq!(found, expected, "{system}: {before:?} to {after:?}");
+    }
+}

@@ -136,3 +136,13 @@ async fn a_removal_succeeds_although_it_lets_a_learner_promote_itself() {
     assert!(removed.contains("node 1 (n1) may be switched off"), "{removed}");
     await_voter(&cluster, 4, 1).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_removal_of_a_quorum_of_the_initial_members_warns_of_a_second_cluster() {
+    let cluster = Cluster::start(3, "majority").await;
+    for (removed, warns) in [("n3", false), ("n2 n3", true)] {
+        let line = format!("member remove {removed} --dry-run");
+        let text = run_until(&cluster, &words(&line), "n3 (node 3) leaves").await;
+        assert_eq!(text.contains("--bootstrap deadline"), warns, "{text}");
+    }
+}

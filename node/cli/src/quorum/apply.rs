@@ -15,6 +15,7 @@ use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use control::assessment::Risk;
 use control::export::{FileChange, Origin};
 use control::member_names::check_names;
+use control::join::find_removed_quorum;
 use quorum::{ChangeObstacle, Configuration, Member, SystemSpec};
 
 use settings::keyspace::DEFAULT;
@@ -258,6 +259,9 @@ impl ConfigurationChange<'_> {
         for warning in region_names::warnings_of_change(self.live.newest(), self.after) {
             eprintln!("warning: {warning}");
         }
+        if let Some(warning) = self.bootstrap_warning() {
+            eprintln!("warning: {warning}");
+        }
         if self.system.is_some_and(grid::is_bare) {
             grid::print_variants(self.after);
         }
@@ -265,6 +269,27 @@ impl ConfigurationChange<'_> {
             Some(goal) if self.system.is_some() => self.replace_goal(goal),
             _ => self.change(false),
         }
+    }
+
+    /// Returns a warning if the removed initial members could form a second cluster. No member knows their deadlines.
+    fn bootstrap_warning(&self) -> Option<String> {
+        if keyspace_of(&self.live.nodes[0].0).is_some() {
+            return None;
+        }
+
+        let genesis = Configuration::new(self.live.most_current().genesis.clone()?).ok()?;
+        let removed = find_removed_quorum(&genesis, self.live.newest(), self.after);
+        if removed.is_empty() {
+            return None;
+        }
+
+        let names = Vec::from_iter(removed.iter().map(|member| member.name.as_str()));
+        Some(format!(
+            "after this change, a quorum of the initial members has left the cluster ({}). On empty disks, they would \
+             form a second cluster with the same ID, unless their --bootstrap deadline has passed. Remove that flag, \
+             or disable their services, before you wipe them",
+            names.join(", ")
+        ))
     }
 
     /// Reconfigures a cluster that has a survival goal to an explicit quorum system, which ends the goal.
