@@ -9,6 +9,7 @@
 //! | every member, periodically | [`MemberHistory::update`] | |
 //! | the admitted node, once | [`PromotionPlan::after_admission`] | stores a due promotion on its disk |
 //! | that node, until it is a voter | [`promote`] | reconfigures `default` |
+//! | that node, for each configuration | [`is_promoted`] | erases the due promotion |
 //! | a node with a join document instead | [`judge_document`] | creates its data directory |
 //! | a command that removes members | [`find_removed_quorum`] | warns that they could bootstrap again |
 
@@ -24,7 +25,7 @@ use quorum::{Configuration, ConfigurationErrors, Member, NodeId, Role};
 pub use bootstrap::find_removed_quorum;
 pub use document::{DocumentVerdict, StartReport, judge_document};
 pub use history::MemberHistory;
-pub use promotion::{PromotionError, PromotionPlan, UnsafePromotionError, promote, target_role};
+pub use promotion::{PromotionError, PromotionPlan, UnsafePromotionError, is_promoted, promote, target_role};
 
 use crate::assessment::{Change, Problem, Refusal, assess};
 use crate::mutant::{ControlMutant, mutated};

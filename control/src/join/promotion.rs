@@ -81,6 +81,14 @@ pub fn target_role(genesis: &Configuration, node: NodeId) -> Role {
     }
 }
 
+/// Returns whether one of `members` is this disk, with a vote. That ends its promotion for good, whoever has made it.
+#[must_use]
+pub fn is_promoted(members: &[Member], disk: MemberId) -> bool {
+    members
+        .iter()
+        .any(|member| MemberId::of(member) == disk && member.role.votes())
+}
+
 /// Returns the configuration of `default` that gives `learner` this role, or `None` if it is a voter already.
 ///
 /// # Errors

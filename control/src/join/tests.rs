@@ -261,3 +261,12 @@ fn removed_initial_members_are_named_once_they_form_both_initial_quorums() {
         assert_eq!(found, expected, "{system}: {before:?} to {after:?}");
     }
 }
+
+#[test]
+fn only_the_vote_of_its_own_disk_ends_the_promotion_of_a_node() {
+    let mut disk = MemberId::of(&member(2, 'B'));
+    assert!(!is_promoted(&[member(1, 'a'), member(2, 'B')], disk));
+    assert!(is_promoted(&[member(1, 'a'), member(2, 'b')], disk));
+    disk.incarnation = Incarnation(3);
+    assert!(!is_promoted(&[member(1, 'a'), member(2, 'b')], disk));
+}

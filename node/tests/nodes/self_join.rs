@@ -146,3 +146,26 @@ async fn the_removal_of_a_quorum_of_the_initial_members_warns_of_a_second_cluste
         assert_eq!(text.contains("--bootstrap deadline"), warns, "{text}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promotion_by_an_administrator_ends_the_one_that_a_node_has_yet_to_make() {
+    let mut cluster = start_three_regions().await;
+    add_waiting_learner(&mut cluster).await;
+    run_until(&cluster, &words("member demote n4"), "it may still promote itself").await;
+
+    // With this role, the node makes no attempt that could notice the promotion.
+    let newcomer = &mut cluster.members[3];
+    newcomer.stop();
+    for argument in &mut newcomer.arguments {
+        *argument = argument.replace("role=voter", "role=learner");
+    }
+    newcomer.start(false);
+    let marker = newcomer.data().join("promotion");
+    assert!(marker.exists());
+    cluster.leader().await;
+
+    let promotion = words("member promote n4 --accept-risk one-region-stops --wait 60s");
+    run_ok(&cluster, &promotion).await;
+    let what = "the removal of the marker, which would undo a demotion";
+    eventually(&cluster, what, async || !marker.exists()).await;
+}

@@ -43,6 +43,13 @@ pub(super) fn set_role_and_remove(
         let Some(member) = members.iter_mut().find(|member| member.node == node) else {
             bail!("{name} cannot be both promoted and removed");
         };
+        // The log has no record of a demotion that changes nothing, so the node cannot learn of it.
+        if role == Role::Learner && member.role == role && keyspace_of(&live.nodes[0].0).is_none() {
+            eprintln!(
+                "warning: {name} is a learner already. If it has joined by itself and has never voted, it may still \
+                 promote itself. To prevent that, restart it with self_join.role = \"learner\""
+            );
+        }
         member.role = role;
     }
 

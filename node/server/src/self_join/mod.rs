@@ -44,15 +44,17 @@ pub(crate) use join_handler::JoinHandler;
 /// If self-join is enabled, starts the task that promotes this node to a voter, and returns the handler for other
 /// nodes' join requests. Must be called within the tokio runtime.
 pub(crate) fn start(settings: &Settings, logs: &ClusterLogs, others: &OtherKeyspaces) -> Option<Arc<JoinHandler>> {
-    if settings.self_join.as_ref()?.promotes
-        && let Some(member) = settings.member()
-    {
-        tokio::spawn(promotion::run(
-            logs.clone(),
-            settings.data_dir.clone(),
-            MemberId::of(member),
-            target_role(&settings.genesis, member.node),
-        ));
+    let promotes = settings.self_join.as_ref()?.promotes;
+    if let Some(member) = settings.member() {
+        let me = MemberId::of(member);
+        let data_dir = &settings.data_dir;
+        // This runs with any `self_join.role`, because that setting may change after a demotion.
+        let removal = promotion::remove_marker_once_promoted(logs.clone(), data_dir.clone(), me);
+        tokio::spawn(removal);
+        if promotes {
+            let role = target_role(&settings.genesis, member.node);
+            tokio::spawn(promotion::run(logs.clone(), data_dir.clone(), me, role));
+        }
     }
     let join_handler = Arc::new(JoinHandler::new(logs.clone(), others.clone()));
     tokio::spawn(join_handler.clone().watch_members());

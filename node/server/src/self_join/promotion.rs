@@ -1,15 +1,17 @@
 //! Executes the promotion of a new member. A marker file records that it is due, so that it survives a restart.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::audit::Event;
-use control::join::{PromotionError, PromotionPlan, UnsafePromotionError, promote};
+use control::join::{PromotionError, PromotionPlan, UnsafePromotionError, is_promoted, promote};
 use engine::requests::RequestError;
 use paxos::{MemberId, RiskWaivers};
 use quorum::Role;
 use settings::Settings;
 use settings::join::write_atomically;
+use status::NodeStatus;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -22,7 +24,7 @@ pub(super) const MARKER: &str = "promotion";
 /// Pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Additional pause after the assessment has found a risk. That may last for days, and each attempt wakes all keyspaces.
+/// Additional pause after the assessment has found a risk. That may last for days, and an attempt wakes all keyspaces.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(10);
 
 /// Timeout for the change.
@@ -37,6 +39,8 @@ enum AttemptError {
     Refused(#[from] PromotionError),
     #[error(transparent)]
     Change(#[from] RequestError),
+    #[error("cannot check for the promotion marker: {0}")]
+    Marker(#[from] std::io::Error),
 }
 
 /// Returns whether a node that has just been admitted should promote itself. `is_new` comes from the join handler, if
@@ -56,22 +60,38 @@ pub(super) fn write_marker(data_dir: &Path) -> std::io::Result<()> {
     write_atomically(data_dir, MARKER, text)
 }
 
-/// Retries the promotion until this node is a voter. Returns at once if there is no marker file.
+/// Removes the marker file as soon as this node is a voter. [`run`] cannot do that, because an administrator may
+/// promote and demote the node between two attempts.
+pub(super) async fn remove_marker_once_promoted(logs: ClusterLogs, data_dir: PathBuf, me: MemberId) {
+    let marker = data_dir.join(MARKER);
+    if matches!(marker.try_exists(), Ok(false)) {
+        return;
+    }
+
+    let has_vote = |status: &NodeStatus| {
+        let mut known = status.configurations.iter();
+        known.any(|known| is_promoted(&known.configuration.members, me))
+    };
+    logs.default.wait_for_status(has_vote).await;
+
+    match std::fs::remove_file(&marker) {
+        Ok(()) => info!("this node was promoted to voter"),
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        Err(error) => warn!(
+            %error,
+            file = %marker.display(),
+            "promoted to voter, but failed to remove the marker file; remove it manually"
+        ),
+    }
+}
+
+/// Retries the promotion until this node is a voter, or until there is no marker file.
 pub(super) async fn run(logs: ClusterLogs, data_dir: PathBuf, me: MemberId, role: Role) {
     let (marker, mut reported) = (data_dir.join(MARKER), String::new());
-    while let found @ (Ok(true) | Err(_)) = marker.try_exists() {
+    while !matches!(marker.try_exists(), Ok(false)) {
         sleep(RETRY_INTERVAL).await;
-        if let Err(error) = found {
-            warn!(%error, file = %marker.display(), "cannot check for the promotion marker, retrying");
-            continue;
-        }
-        let Err(error) = attempt(&logs, me, role).await else {
-            return match std::fs::remove_file(&marker) {
-                Ok(()) => info!("this node was promoted to voter"),
-                Err(error) => {
-                    warn!(%error, file = %marker.display(), "promoted to voter, but failed to remove the marker file; remove it manually");
-                }
-            };
+        let Err(error) = attempt(&logs, &marker, me, role).await else {
+            return;
         };
         let reason = error.to_string();
         if reason != reported {
@@ -87,13 +107,17 @@ pub(super) async fn run(logs: ClusterLogs, data_dir: PathBuf, me: MemberId, role
     }
 }
 
-/// Tries the promotion once. Succeeds if this node is a voter now.
-async fn attempt(logs: &ClusterLogs, me: MemberId, role: Role) -> Result<(), AttemptError> {
+/// Tries the promotion once. Succeeds if this node is a voter now, or has been one.
+async fn attempt(logs: &ClusterLogs, marker: &Path, me: MemberId, role: Role) -> Result<(), AttemptError> {
     // The keyspaces are polled only if `default` allows the promotion.
     if promote(&logs.view_of(|_| false).await?, me, role)?.is_none() {
         return Ok(());
     }
     let view = logs.view().await?;
+    // The marker is read after the view, which may be from after a demotion.
+    if !marker.try_exists()? {
+        return Ok(());
+    }
     if let Some(next) = promote(&view, me, role)? {
         let event = Event::automatic("member.promote", "the self-joined learner has caught up").target(me.node);
         let lock = crate::admin::change_lock::acquire_for(logs, &view).await?;
