@@ -137,10 +137,12 @@ pub(crate) fn failure_json(error: &Error) -> Value {
     let risks = error.downcast_ref().map(UnacceptedRisksError::names);
     let text = format!("{error:#}");
     let mut line = json!({ "step": "failed", "text": text, "risks": risks.unwrap_or_default() });
-    line["advice"] = json!(Advice::find_all(&text));
-    if let Some(UnacceptedRisksError { keyspaces, .. }) = error.downcast_ref() {
+    let mut shown = vec![text.as_str()];
+    if let Some(UnacceptedRisksError { keyspaces, reasons, .. }) = error.downcast_ref() {
         line["keyspaces"] = json!(keyspaces);
+        shown.extend(reasons.iter().map(String::as_str));
     }
+    line["advice"] = json!(Advice::find_all(&shown.join("\n")));
     line
 }
 
@@ -166,6 +168,7 @@ mod tests {
         let rejection = Error::new(UnacceptedRisksError {
             risks: vec![Risk::OneZone, Risk::Behind],
             keyspaces: vec!["orders".to_owned()],
+            reasons: Vec::new(),
         });
         let message = rejection.to_string();
         assert!(
@@ -179,6 +182,17 @@ mod tests {
                 "keyspaces": ["orders"], "advice": [],
             })
         );
+    }
+
+    #[test]
+    fn a_rejection_has_the_advice_of_its_risks() {
+        let command = "synod quorum apply --keyspace orders --system majority";
+        let rejection = Error::new(UnacceptedRisksError {
+            risks: vec![Risk::KeyspaceStuck],
+            keyspaces: vec!["orders".to_owned()],
+            reasons: vec![format!("Choose another one first ({command})")],
+        });
+        assert_eq!(failure_json(&rejection)["advice"][0]["command"], command);
     }
 
     #[test]

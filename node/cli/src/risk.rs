@@ -57,6 +57,8 @@ pub(crate) struct UnacceptedRisksError {
     pub(crate) risks: Vec<Risk>,
     /// The keyspaces at risk; empty if no node has assessed the change.
     pub(crate) keyspaces: Vec<String>,
+    /// The descriptions of the risks, which are printed before this error. They may name other ways out.
+    pub(crate) reasons: Vec<String>,
 }
 
 impl UnacceptedRisksError {

@@ -235,6 +235,7 @@ impl GoalRequest<'_> {
         Err(UnacceptedRisksError {
             risks: vec![added.risk],
             keyspaces: vec![self.name.to_owned()],
+            reasons: vec![added.description.clone()],
         }
         .into())
     }

@@ -383,6 +383,7 @@ pub(crate) fn check_risks(change: &ConfigComparison<'_>, dry_run: bool) -> Resul
     bail!(UnacceptedRisksError {
         risks: Risk::covering(open.iter().filter_map(|finding| finding.accept_risk)),
         keyspaces: keyspaces.into_iter().cloned().collect(),
+        reasons: open.iter().map(|finding| finding.reason.clone()).collect(),
     })
 }
 

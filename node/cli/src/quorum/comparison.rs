@@ -13,6 +13,7 @@ use tabled::settings::Style;
 use super::describe;
 use super::estimate::predict;
 use super::survival::SurvivedLosses;
+use crate::advice::Advice;
 use crate::output::{is_json, write_json};
 use crate::risk::{RiskKind, describe_keyspaces};
 
@@ -223,6 +224,7 @@ impl ConfigComparison<'_> {
                 "keyspaces": finding.keyspaces,
             })
         };
+        let reasons = Vec::from_iter(findings.iter().map(|finding| finding.reason.as_str()));
         let side = |configuration: &Configuration| {
             let mut side = describe::to_json(configuration);
             side["epoch"] = json!(configuration.epoch());
@@ -237,6 +239,7 @@ impl ConfigComparison<'_> {
             "obstacles": hard_obstacles.chain(findings.iter().filter(|it| !it.temporary).map(to_json)).collect::<Vec<_>>(),
             "waits_for": findings.iter().filter(|it| it.temporary).map(to_json).collect::<Vec<_>>(),
             "following": self.following(),
+            "advice": Advice::find_all(&reasons.join("\n")),
         })
     }
 }

@@ -37,6 +37,22 @@ async fn a_change_that_stops_a_placed_keyspace_needs_its_risk_accepted() {
         assert_eq!(risks(&shown), risks(&refused));
     }
 
+    let stuck = format!(
+        "member update n2 --region eu --accept-risk one-disk -o json --endpoints 127.0.0.1:{}",
+        outside.http
+    );
+    let refused = run_failing(cluster, &words(&stuck)).await;
+    let mut steps = refused
+        .lines()
+        .filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let failed = steps.find(|step| step["step"] == "failed").expect("a failure");
+    let shown = run_ok(cluster, &words(&format!("{stuck} --dry-run"))).await;
+    let shown: Value = serde_json::from_str(&shown).expect("JSON");
+    for result in [failed, shown] {
+        let command = result["advice"][0]["command"].as_str().unwrap_or_default();
+        assert!(command.contains("orders"), "{result}");
+    }
+
     let mut etcd = ClusterClient::new(outside.connect().await);
     let update = MemberUpdateRequest {
         id: 2,
