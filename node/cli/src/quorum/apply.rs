@@ -14,8 +14,8 @@ use client::survey::cluster_status::Endpoints;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use control::assessment::Risk;
 use control::export::{FileChange, Origin};
-use control::member_names::check_names;
 use control::join::find_removed_quorum;
+use control::member_names::check_names;
 use quorum::{ChangeObstacle, Configuration, Member, SystemSpec};
 
 use settings::keyspace::DEFAULT;
