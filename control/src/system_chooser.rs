@@ -17,7 +17,7 @@ use quorum::{Clause, Configuration, ConfigurationErrors, Incarnation, Member, No
 use storage::machine::Keyspace;
 
 use self::exchange::exchanged_system;
-use crate::assessment::unaccepted_risk;
+use crate::assessment::{new_region_risk, unaccepted_risk};
 use crate::view::LogView;
 
 /// Chooses the quorum system for the next members of one log.
@@ -134,7 +134,13 @@ impl SystemChooser {
             let use_majority = |_: &[Member]| Ok::<_, MemberFitError>(Some(SystemSpec::Majority));
             let majority = row.target_configuration_with(present, followed, use_majority)?;
             let is_blocked = unaccepted_risk(row, present, &majority, cluster).is_some();
-            Ok(if is_blocked { kept } else { majority })
+
+            // R7 does not cover regions, and a leader also follows changes that nobody assesses, as in a recovery.
+            let risks_region = new_region_risk(present, &majority).and(new_region_risk(&kept, &majority));
+            if is_blocked || risks_region.is_some() {
+                return Ok(kept);
+            }
+            Ok(majority)
         };
 
         let stays_learner = |member: &Member| {

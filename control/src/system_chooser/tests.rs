@@ -123,6 +123,13 @@ fn majorities_let_one_zone_commit_only_if_that_is_accepted() {
 }
 
 #[test]
+fn majorities_do_not_let_one_region_commit_alone() {
+    let present = cluster("counts 3/4", "us us us eu eu eu");
+    let target = follow(&present, "us us us eu eu").expect("a system");
+    assert_eq!(target.spec().to_string(), "counts 2/4");
+}
+
+#[test]
 fn a_keyspace_keeps_the_rows_of_its_grid_in_their_regions_through_exchanges() {
     let present = cluster("grid 3x2 columns/rows", "us us eu eu ap ap ap? us? eu?");
     let first = follow(&present, "- us eu eu ap ap ap? us eu?").expect("a system");
