@@ -357,7 +357,8 @@ impl ConfigurationChange<'_> {
         };
         way.run_removing(before, live.previous().as_ref().unwrap_or(before), after, self.removed)?;
 
-        if outcome::changes_quorums(before, after) {
+        // Programs read the last step of the JSON output, such as `may_switch_off`.
+        if !is_json() && outcome::changes_quorums(before, after) {
             outcome::print(way.polled, &following);
         }
         Ok(())

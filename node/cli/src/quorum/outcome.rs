@@ -6,18 +6,15 @@ use client::survey::admin::{in_keyspace, keyspace_of};
 use control::verdict::{Tolerance, ToleranceCache};
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, QuorumSystem};
-use serde::Serialize;
-use serde_json::json;
 use settings::keyspace::DEFAULT;
 
 use super::cluster_status::{ClusterStatus, Endpoints};
-use crate::output::print_step_with;
 
 /// How many keyspaces are queried at the same time.
 const MAX_CONCURRENT_QUERIES: usize = 8;
 
-/// What a keyspace has after a change. The field names are those of the step `quorums`.
-#[derive(Debug, PartialEq, Serialize)]
+/// What a keyspace has after a change.
+#[derive(Debug, PartialEq)]
 struct Outcome {
     system: String,
     voters: usize,
@@ -59,9 +56,7 @@ pub(super) fn print(nodes: &Endpoints, following: &[String]) {
     }
 
     for (outcome, names) in group(&configurations) {
-        let mut fields = json!(outcome);
-        fields["keyspaces"] = json!(names);
-        print_step_with("quorums", &outcome.describe(&names), fields);
+        base::println!("{}", outcome.describe(&names));
     }
 }
 
