@@ -36,6 +36,7 @@ pub mod auth_version;
 pub mod change_lock;
 pub mod comparison;
 pub mod controller;
+mod durability;
 pub mod export;
 pub mod full_disks;
 pub mod join;

@@ -17,7 +17,7 @@ use quorum::{Clause, Configuration, ConfigurationErrors, Incarnation, Member, No
 use storage::machine::Keyspace;
 
 use self::exchange::exchanged_system;
-use crate::assessment::{new_region_risk, unaccepted_risk};
+use crate::durability::{new_region_risk, unaccepted_risk};
 use crate::view::LogView;
 
 /// Chooses the quorum system for the next members of one log.

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::slice;
 
-use quorum::resilience::FailureDomain;
-use quorum::{ChangeObstacle, Configuration, Member, NodeId, Phase, Voters};
+use quorum::{Configuration, Member, NodeId, Phase, Voters};
 use storage::machine::Keyspace;
 
 use super::readiness::MemberVotes;
 use super::{FollowError, MissingQuorum, Subject};
+use crate::durability::unaccepted_risk;
 use crate::mutant::{ControlMutant, mutated};
 use crate::system_chooser::SystemChooser;
 use crate::view::is_new;
@@ -157,23 +157,4 @@ impl<'a> Transition<'a> {
 
         can_begin && self.error.is_none() && !self.subject.log.is_sealed
     }
-}
-
-/// R7: returns the risk of a change from `present` to `target` that the keyspace's leader would not accept.
-#[must_use]
-pub fn unaccepted_risk(
-    row: &Keyspace,
-    present: &Configuration,
-    target: &Configuration,
-    cluster: &Configuration,
-) -> Option<FailureDomain> {
-    let waivers = row.waivers(cluster);
-    let is_accepted = |domain| waivers.one_disk || (domain != FailureDomain::Node && waivers.one_zone);
-    target
-        .obstacles(present)
-        .into_iter()
-        .find_map(|obstacle| match obstacle {
-            ChangeObstacle::Risk { domain, .. } if !is_accepted(domain) => Some(domain),
-            _ => None,
-        })
 }

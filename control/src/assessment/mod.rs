@@ -34,7 +34,6 @@ use storage::machine::PlacementRule;
 
 pub use deletion::{DeletionError, SEAL_COMMITS, check_deletion};
 pub use finding::{Assessment, Finding, FollowError, MissingQuorum, PlannedChange, Problem, Refusal};
-pub use following::unaccepted_risk;
 pub(crate) use links::find_separation_by;
 pub(crate) use readiness::MemberVotes;
 pub use readiness::assess_creation;
@@ -42,7 +41,7 @@ pub use reconfiguration::{adopt_current_region, find_outsider, may_affect};
 pub use removal::{LocalReplica, is_complete, logs_needing_node};
 pub use report::{AssessmentReport, FindingReport, FollowingReport};
 pub use risk::Risk;
-pub use tolerance::{AddedRisk, added_risks, new_region_risk};
+pub use tolerance::{AddedRisk, added_risks};
 
 use crate::view::{ClusterView, LogView};
 

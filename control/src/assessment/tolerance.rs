@@ -8,6 +8,7 @@ use quorum::resilience::FailureDomain;
 use quorum::{ChangeObstacle, Configuration, NodeId, NodeSet, Phase, QuorumSystem};
 
 use super::Risk;
+use crate::durability::new_region_risk;
 
 /// A risk that a change adds, and that the administrator must accept.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,30 +41,6 @@ pub fn added_risks(before: &Configuration, after: &Configuration, down: &[NodeId
 
     added_risks.extend(outage_risk(before, after, down));
     added_risks
-}
-
-/// Returns a warning if, after the change, losing one region could lose acknowledged writes. Returns `None` if there is
-/// no such risk or if it existed before. Also returns `None` if losing a node or a zone would be enough, because the
-/// nodes reject such a change themselves (R7).
-#[must_use]
-pub fn new_region_risk(before: &Configuration, after: &Configuration) -> Option<String> {
-    let had_risk = !before.hazards_of(FailureDomain::Region).is_empty() || !before.hazards().is_empty();
-    if had_risk || !after.hazards().is_empty() {
-        return None;
-    }
-
-    let hazards: Vec<String> = after
-        .hazards_of(FailureDomain::Region)
-        .iter()
-        .map(ToString::to_string)
-        .collect();
-    if hazards.is_empty() {
-        return None;
-    }
-    Some(format!(
-        "{}. So one region could lose acknowledged writes",
-        hazards.join("; ")
-    ))
 }
 
 /// Finds the smallest failure domain (node, zone or region) whose loss would stop the log after the change but not

@@ -7,7 +7,7 @@ use quorum::{Configuration, Epoch, Incarnation, Member, NodeId};
 use storage::machine::{Command, GoalRecord, Keyspace, KeyspaceChange, PlacementStep};
 
 use super::{Blocker, CatalogueView, LeaderView, MemberSource, Purpose, Reconfiguration};
-use crate::assessment::unaccepted_risk;
+use crate::durability::unaccepted_risk;
 use crate::mutant::{ControlMutant, mutated};
 use crate::system_chooser::{MemberFitError, SystemChooser};
 

@@ -6,7 +6,7 @@ use quorum::{Configuration, Member, NodeId, Proposal, Role, SystemSpec};
 use serde::{Deserialize, Serialize};
 
 use super::record::{LogRecord, RecoveryRecord};
-use crate::assessment::new_region_risk;
+use crate::durability::new_region_risk;
 use crate::system_chooser::SystemChooser;
 
 /// What recoveries have changed in the configuration of one log, directly or because it follows `default`.
