@@ -78,13 +78,21 @@ async fn await_voter(cluster: &Cluster, node: u64, incarnation: u64) {
     }
 }
 
-async fn a_newcomer_becomes_a_voter_once(cluster: &mut Cluster) {
+/// Configures n4 with the initial members, without starting it. Returns its peer address.
+async fn configure_fourth_node(cluster: &mut Cluster) -> String {
     issue_certificate(cluster, 4).await;
     let address = cluster.add_joining_node(4);
-    let founders = std::fs::read_to_string(cluster.members[0].settings()).expect("they were written");
+    let settings = std::fs::read_to_string(cluster.members[0].settings()).expect("they were written");
+
     let newcomer = &mut cluster.members[3];
-    newcomer.configure(&founders[founders.find("[[member]]").expect("they are listed")..]);
+    newcomer.configure(&settings[settings.find("[[member]]").expect("the members are listed")..]);
     newcomer.arguments = ["--node=n4", "--set=cluster=test"].map(str::to_owned).into();
+    address
+}
+
+async fn a_newcomer_becomes_a_voter_once(cluster: &mut Cluster) {
+    let address = configure_fourth_node(cluster).await;
+    let newcomer = &mut cluster.members[3];
     newcomer.start(false);
     let (code, text) = newcomer.await_exit().await;
     assert!(code == Some(1) && text.contains("set self_join.address"), "{text}");
@@ -114,12 +122,8 @@ async fn start_three_regions() -> Cluster {
 
 /// Starts n4 in the region of n1. It stays a learner, because majorities would depend on that region.
 async fn add_waiting_learner(cluster: &mut Cluster) {
-    issue_certificate(cluster, 4).await;
-    let address = cluster.add_joining_node(4);
-    let founders = std::fs::read_to_string(cluster.members[0].settings()).expect("they were written");
+    let address = configure_fourth_node(cluster).await;
     let newcomer = &mut cluster.members[3];
-    newcomer.configure(&founders[founders.find("[[member]]").expect("they are listed")..]);
-    newcomer.arguments = ["--node=n4", "--set=cluster=test"].map(str::to_owned).into();
     newcomer.set("self_join.role=voter");
     newcomer.set(&format!("self_join.address={address}"));
     newcomer.start(false);
