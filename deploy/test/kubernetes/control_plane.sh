@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The control planes and DNS. Their network namespace is also the router between all machines.
+# The control planes. Their network namespace is also the router between all machines.
 #
 # Cluster C has the network 10.C.0.0/16. Its API server and DNS server are at 10.C.0.1, and its Services in 10.(100+C).0.0/24.
 
@@ -40,55 +40,11 @@ create_credentials() {
         "${issue[@]}" -subj /CN=kubernetes-ca -keyout pki/ca.key -out pki/ca.crt
         "${issue[@]}" -subj /CN=apiserver -keyout pki/apiserver.key -out pki/apiserver.crt -CA pki/ca.crt -CAkey pki/ca.key \
             -addext basicConstraints=CA:FALSE -addext "subjectAltName=$names"
+        "${issue[@]}" -subj /CN=registry -keyout pki/registry.key -out pki/registry.crt -CA pki/ca.crt -CAkey pki/ca.key \
+            -addext basicConstraints=CA:FALSE -addext "subjectAltName=DNS:$REGISTRY"
     } 2>logs/openssl.log
     write_kubeconfig "$KUBECONFIG" "$(add_user admin system:masters admin)" "${all[@]}"
     for number in $(machines); do add_user "system:node:machine-$number" system:nodes "kubelet-$number" >/dev/null; done
-}
-
-# Prints the configuration of CoreDNS. The TTLs are kubeadm's. Names of other regions resolve to pod addresses, in the forms of GKE's
-# multi-cluster Services and of the component lb-per-pod. No other name exists.
-print_corefile() {
-    local cluster label='([^.]+)' addresses
-    addresses=$(clusters | sed 's/.*/10.&.0.1/' | xargs)
-    for cluster in $(clusters); do
-        cat <<END
-cluster.local {
-    bind 10.$cluster.0.1
-    kubernetes {
-        kubeconfig pki/admin-$cluster
-        ttl 30
-    }
-    cache 30
-}
-$(region_of "$cluster").fleet:1053 {
-    bind 127.0.0.1
-    kubernetes {
-        kubeconfig pki/admin-$cluster
-        ttl 10
-    }
-}
-END
-    done
-    cat <<END
-clusterset.local synod.example.com {
-    bind $addresses
-    rewrite stop name regex ^$label\.$label\.[^.]+\.$label\.$label\.svc\.clusterset\.local\.\$ {1}.{3}.{4}.svc.{2}.fleet. answer auto
-    rewrite stop name regex ^$label\.$label\.synod\.example\.com\.\$ {1}.synod-peers.synod.svc.{2}.fleet. answer auto
-    forward . 127.0.0.1:1053
-}
-. {
-    bind $addresses
-    template ANY ANY {
-        rcode NXDOMAIN
-    }
-}
-.:1053 {
-    bind 127.0.0.1
-    template ANY ANY {
-        rcode NXDOMAIN
-    }
-}
-END
 }
 
 start_cluster() {
@@ -103,7 +59,7 @@ start_cluster() {
     supervise "scheduler-$1" kube-scheduler "${client[@]}" &
     supervise "controllers-$1" kube-controller-manager "${client[@]}" --root-ca-file=pki/ca.crt \
         --service-account-private-key-file=pki/apiserver.key --flex-volume-plugin-dir=/run/flex &
-    supervise "provider-$1" python3 -B "$HERE/provider.py" "https://$address:6443" "policies$1" &
+    supervise "provider-$1" python3 -B "$HERE/provider.py" "https://$address:6443" "policies$1" "dns/exports-$1.zone" &
     for number in $(machines); do supervise "machine-$1-$number" "$SCRIPT" internal launch_machine "$1-$number" & done
 }
 
@@ -114,10 +70,9 @@ run_control_plane() {
     mount --bind "$CLUSTER_STATE" "$CLUSTER_STATE"
     mount -o remount,bind,ro /
     mount --bind /dev/null /dev/kmsg
-    echo "nameserver 10.1.0.1" >/run/resolv.conf
     # With systemd-resolved it is a link into /run, which is empty here.
     [ -e /etc/resolv.conf ] || install -D /dev/null "$(realpath -m /etc/resolv.conf)"
-    mount --bind /run/resolv.conf /etc/resolv.conf
+    mount --bind "$CLUSTER_STATE/dns/resolv.conf" /etc/resolv.conf
     export HOME=/run TMPDIR=/run
     cd "$CLUSTER_STATE" || return
     mount -t tmpfs tmpfs etcd
@@ -127,6 +82,7 @@ run_control_plane() {
     for cluster in $(clusters); do start_cluster "$cluster" & done
     print_corefile >/run/Corefile
     supervise dns coredns -conf /run/Corefile &
+    start_registry
     # This is the first process of the PID namespace: when it exits, the kernel kills all others.
     sleep "$CLUSTER_LIFETIME"
 }

@@ -156,5 +156,5 @@ run_and_clean_up() {
     echo $! >"$CLUSTER_STATE/cluster.pid"
     wait $! || true
     (wait_for 60 "the removal of the cgroups" remove_cgroups) || true
-    rm -rf "${CLUSTER_STATE:?}"/{buildah,cgroups,disks,etcd,images,kubeconfig,pids,pki,stopped,volumes} "$CLUSTER_STATE/cluster.pid"
+    rm -rf "${CLUSTER_STATE:?}"/{buildah,cgroups,disks,dns,etcd,images,kubeconfig,pids,pki,registry,stopped,volumes} "$CLUSTER_STATE/cluster.pid"
 }

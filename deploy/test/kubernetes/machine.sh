@@ -37,6 +37,7 @@ configure_machine() {
   "plugins": [{"type": "ptp", "mtu": 1450, "ipam": {"type": "host-local", "subnet": "$1", "routes": [{"dst": "0.0.0.0/0"}]}}]
 }
 END
+    install -D "$CLUSTER_STATE/pki/ca.crt" "registries/$REGISTRY/ca.crt"
     cat >containerd.toml <<END
 version = 2
 disabled_plugins = ["io.containerd.internal.v1.opt", "io.containerd.snapshotter.v1.aufs", "io.containerd.snapshotter.v1.btrfs"]
@@ -44,6 +45,7 @@ disabled_plugins = ["io.containerd.internal.v1.opt", "io.containerd.snapshotter.
 [plugins."io.containerd.grpc.v1.cri"]
 cni = { bin_dir = "$CLUSTER_TOOLS/debian/usr/lib/cni", conf_dir = "$PWD/cni" }
 disable_apparmor = true
+registry = { config_path = "$PWD/registries" }
 # Lowering an OOM score takes CAP_SYS_RESOURCE, which root lacks in many containers.
 restrict_oom_score_adj = true
 sandbox_image = "localhost/pause:1"

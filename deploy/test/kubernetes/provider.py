@@ -1,6 +1,7 @@
-"""Stands in for a cloud provider: provisions volumes as directories in one zone, and enforces NetworkPolicies at the router.
+"""Stands in for a cloud provider: provisions volumes as directories in one zone, enforces NetworkPolicies at the router, and
+publishes the DNS names of exported Services.
 
-    provider.py API_SERVER_URL NFTABLES_TABLE      in the state directory of `cluster`
+    provider.py API_SERVER_URL NFTABLES_TABLE ZONE_FILE      in the state directory of `cluster`
 """
 
 import json
@@ -119,8 +120,26 @@ class Firewall:
         return "\n".join(lines) + "\n"
 
 
+def exported_records(api: Api) -> Iterator[str]:
+    """The record HOSTNAME.SERVICE.NAMESPACE for each ready endpoint of a Service that has a ServiceExport."""
+    for export in api.items("apis/multicluster.x-k8s.io/v1alpha1/serviceexports"):
+        service, namespace = export["metadata"]["name"], export["metadata"]["namespace"]
+        slices = api.items(f"apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?labelSelector=kubernetes.io/service-name={service}")
+        for endpoint in (endpoint for item in slices for endpoint in item["endpoints"] or []):
+            if "hostname" in endpoint and endpoint["conditions"]["ready"]:
+                yield f"{endpoint['hostname']}.{service}.{namespace} 10 IN A {endpoint['addresses'][0]}\n"
+
+
+def write_zone(path: Path, records: list[str]) -> None:
+    """CoreDNS reloads the file when its serial number changes."""
+    temporary = path.with_suffix(".tmp")
+    temporary.write_text(f"@ 10 IN SOA ns hostmaster {int(time.time())} 10 10 10 10\n" + "".join(records))
+    temporary.replace(path)
+
+
 def main() -> None:
     api, applied = Api(sys.argv[1]), ""
+    published: list[str] | None = None
     while True:
         try:
             if (script := Firewall(api).script(sys.argv[2])) != applied:
@@ -128,6 +147,9 @@ def main() -> None:
                 applied = script
             delete_released_volumes(api)
             provision_volumes(api)
+            if (records := sorted(exported_records(api))) != published:
+                write_zone(Path(sys.argv[3]), records)
+                published = records
         except OSError as error:
             print(error, flush=True)
         time.sleep(POLL_SECONDS)
