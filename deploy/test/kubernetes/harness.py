@@ -35,9 +35,9 @@ wait_for = Poller(timeout_seconds=300, interval_seconds=1)
 
 
 class Harness:
-    def __init__(self, directory: Path, machines: int) -> None:
-        """Commands run in `directory`, which has deploy/ and bin/synod."""
-        self.directory, self.machines = directory, machines
+    def __init__(self, directory: Path, machines: int, cluster: int | None = None) -> None:
+        """Commands run in `directory`, which has deploy/ and bin/synod. With `cluster`, they see only that one."""
+        self.directory, self.machines, self.cluster = directory, machines, cluster
         self.has_tls = False
         # The acknowledged writes of a writer that was replaced.
         self.earlier_writes: dict[str, int] = {}
@@ -49,7 +49,10 @@ class Harness:
 
     def shell(self, commands: str, seconds: float = 600) -> str:
         """Runs commands until one fails, and returns their standard output. Kills any background processes that they leave."""
-        line = [str(CLUSTER), "run", "env", f"HELM_CACHE_HOME={self.directory}", "bash", "-e", "-o", "pipefail", "-c", commands]
+        variables = [f"HELM_CACHE_HOME={self.directory}"]
+        if self.cluster:
+            variables.append(f"KUBECONFIG={os.environ['CLUSTER_STATE']}/pki/admin-{self.cluster}")
+        line = [str(CLUSTER), "run", "env", *variables, "bash", "-e", "-o", "pipefail", "-c", commands]
         environment = os.environ | {"PATH": f"{self.directory}/bin:{os.environ['PATH']}", "KUBECACHEDIR": f"{self.directory}/cache"}
         with TemporaryFile("w+") as output, TemporaryFile("w+") as errors:
             process = subprocess.Popen(
@@ -93,7 +96,9 @@ class Harness:
         return {member["name"]: member for member in status["members"]}
 
     def start_writer(self) -> None:
-        script = WRITER.format(etcdctl=self.etcdctl, first=1_000_000 if self.earlier_writes else 0)
+        # No two writers share a key.
+        first = 10_000_000 * (self.cluster or 0) + (1_000_000 if self.earlier_writes else 0)
+        script = WRITER.format(etcdctl=self.etcdctl, first=first)
         container: dict[str, Any] = {"name": "writer", "image": "localhost/client:1", "command": ["/usr/bin/sh", "-c", script]}
         spec = {"nodeName": f"machine-{self.machines}", "terminationGracePeriodSeconds": 0, "containers": [container]}
         if self.has_tls:
@@ -115,13 +120,16 @@ class Harness:
         """Each acknowledged key, with its time."""
         return self.earlier_writes | {key: int(second) for key, second in map(str.split, self.shell("kubectl logs writer").splitlines())}
 
+    def check_stored(self, written: dict[str, int]) -> None:
+        stored = self.shell(f"until kubectl exec writer -- {self.etcdctl} get load/ --prefix --keys-only; do sleep 1; done", 120).split()
+        assert not (lost := written.keys() - set(stored)), f"{len(lost)} acknowledged writes are lost, such as {min(lost)}"
+
     def check_writes(self, since: float) -> str:
         """Waits for a new write, and checks that all earlier ones are there."""
         now = time.time()
         wait_for("a write is acknowledged", lambda: max(self.acknowledged().values(), default=0) > now)
         written = self.acknowledged()
-        stored = self.shell(f"until kubectl exec writer -- {self.etcdctl} get load/ --prefix --keys-only; do sleep 1; done", 120).split()
-        assert not (lost := written.keys() - set(stored)), f"{len(lost)} acknowledged writes are lost, such as {min(lost)}"
+        self.check_stored(written)
         times = [second for second in written.values() if second < since][-1:] + [second for second in written.values() if second >= since]
         return f"longest pause {max((later - earlier for earlier, later in pairwise(times)), default=0)} s, all {len(written)} writes are there"
 

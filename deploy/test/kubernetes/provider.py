@@ -1,5 +1,5 @@
-"""Stands in for a cloud provider: provisions volumes as directories in one zone, enforces NetworkPolicies at the router, and
-publishes the DNS names of exported Services.
+"""Stands in for a cloud provider: provisions volumes as directories in one zone, enforces NetworkPolicies at the
+router, and publishes the DNS names of exported Services.
 
     provider.py API_SERVER_URL NFTABLES_TABLE ZONE_FILE      in the state directory of `cluster`
 """
@@ -124,7 +124,8 @@ def exported_records(api: Api) -> Iterator[str]:
     """The record HOSTNAME.SERVICE.NAMESPACE for each ready endpoint of a Service that has a ServiceExport."""
     for export in api.items("apis/multicluster.x-k8s.io/v1alpha1/serviceexports"):
         service, namespace = export["metadata"]["name"], export["metadata"]["namespace"]
-        slices = api.items(f"apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?labelSelector=kubernetes.io/service-name={service}")
+        query = f"labelSelector=kubernetes.io/service-name={service}"
+        slices = api.items(f"apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?{query}")
         for endpoint in (endpoint for item in slices for endpoint in item["endpoints"] or []):
             if "hostname" in endpoint and endpoint["conditions"]["ready"]:
                 yield f"{endpoint['hostname']}.{service}.{namespace} 10 IN A {endpoint['addresses'][0]}\n"
