@@ -15,6 +15,7 @@
 //! | [`leadership`] | how reluctant a node is to lead, and when a leader gives way |
 //! | [`full_disks`] | when members vote on their disk reserves, and when puts are rejected |
 //! | [`permits`] | when a node may stop, and which keyspaces stop with it |
+//! | [`initial_goal`] | whether the goal in the settings still applies to `default` |
 //! | [`join`] | whether an empty disk is admitted, and whether a new member becomes a voter |
 //! | [`member_names`] | whether a change may give a member another name |
 //! | [`node_access`] | which calls a node may make, and whether its certificates may be revoked |
@@ -39,6 +40,7 @@ pub mod controller;
 mod durability;
 pub mod export;
 pub mod full_disks;
+pub mod initial_goal;
 pub mod join;
 pub mod leadership;
 pub mod links;

@@ -37,6 +37,8 @@ http_tls.client_crl_file: *path
 http_tls.key_file: *path
 http_tls.min_version: *version
 http_tls.trusted_ca_file: *path
+initial_goal.home: {pattern: '.*', example: us-east-1}
+initial_goal.survive: {pattern: '(zone|region)?', example: region}
 limits.cache_bytes: &size {unit: size, min: "1", max: 1024GiB}
 limits.eager_slots: &count {unit: integer, min: "1", max: "4294967295"}
 limits.keep_bytes: *size

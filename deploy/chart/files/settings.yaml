@@ -38,6 +38,8 @@
 - http_tls.key_file
 - http_tls.min_version
 - http_tls.trusted_ca_file
+- initial_goal.home
+- initial_goal.survive
 - join
 - limits.cache_bytes
 - limits.eager_slots

@@ -160,6 +160,9 @@ impl ServiceBuilder {
             self.transport.accept_calls(),
             KeyspaceAdmin::new(admin_state.clone(), catalogue.clone()),
         );
+        if let Some(goal) = settings.initial_goal.clone() {
+            tokio::spawn(keyspaces.clone().apply_initial_goal(goal, settings.genesis.clone()));
+        }
         tokio::spawn(crate::comparison::run(
             admin_state.clone(),
             self.logs.caller.clone(),

@@ -16,7 +16,7 @@ use super::validation::SettingError;
 use super::value_error::ValueError;
 
 /// The keys with a single string or number as their value. Environment variables and flags can set them too.
-pub(super) const SCALAR_KEYS: [&str; 90] = [
+pub(super) const SCALAR_KEYS: [&str; 92] = [
     "cluster",
     "node",
     "data_dir",
@@ -58,6 +58,8 @@ pub(super) const SCALAR_KEYS: [&str; 90] = [
     "advertise.zone",
     "advertise.kubernetes_node",
     "advertise.client_url",
+    "initial_goal.survive",
+    "initial_goal.home",
     "timing.heartbeat_interval",
     "timing.election_timeout",
     "timing.slow_node_threshold",

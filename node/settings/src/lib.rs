@@ -15,6 +15,7 @@
 //! * `timing`, `limits`, [`compaction`]: intervals and timeouts, limits, and history retention
 //! * `backup`: continuous backup
 //! * [`genesis`]: members and quorum system
+//! * `initial_goal`: the survival goal of a new cluster
 //! * `bootstrap`: the initial configuration in the data directory of an initial member
 //! * [`restored`]: the common first epoch of the nodes of a restored cluster
 //! * [`join`]: the join document of a node that joins a running cluster
@@ -37,6 +38,7 @@ pub mod document;
 mod error;
 mod etcd_version;
 pub mod genesis;
+mod initial_goal;
 pub mod join;
 mod keys;
 pub mod keyspace;
@@ -77,6 +79,7 @@ pub use compaction::{CompactionSettings, Retention};
 pub use credentials::CredentialDirectory;
 pub use error::FileError;
 pub use etcd_version::EtcdVersion;
+pub use initial_goal::InitialGoal;
 pub use keys::has_unexpanded_tilde;
 pub use layers::{SettingsLayers, is_setting};
 pub use limits::Limits;
@@ -143,6 +146,8 @@ pub struct Settings {
     /// The members and quorum system in the settings file, if they differ from those recorded at the first start. They
     /// have no effect, and are kept only for a warning.
     overridden: Option<Configuration>,
+    /// The survival goal that `default` gets after the bootstrap.
+    pub initial_goal: Option<InitialGoal>,
     /// The unknown environment variables that begin with `SYNOD_`.
     ignored_variables: Vec<String>,
     /// The keyspace of these settings; `None` for `default`.
@@ -354,6 +359,7 @@ impl Settings {
             && data_dir
                 .as_ref()
                 .is_some_and(|dir| !bootstrap::has_entry(keys, dir, "journal"));
+        let initial_goal = InitialGoal::read(keys, members, is_blank);
         let enabled = self_join.as_mut().and_then(Option::as_mut).filter(|_| is_blank);
         let newcomer =
             enabled.and_then(|enabled| enabled.identify_new_node(node.as_ref()?, certificates.as_ref()?, members?));
@@ -390,6 +396,7 @@ impl Settings {
             http_tls: served.http,
             genesis: genesis.configuration,
             overridden: genesis.overridden,
+            initial_goal: initial_goal?,
             ignored_variables: Vec::new(),
             keyspace: None,
             introduced,

@@ -187,6 +187,24 @@ async fn a_goal_is_set_once_every_node_knows_goals_and_outlasts_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_initial_goal_is_set_once_and_does_not_return_after_it_was_ended() {
+    let mut cluster = Cluster::prepare_in_regions(&REGIONS, "majority");
+    cluster.set("initial_goal.survive=zone");
+    cluster.bootstrap().await;
+    let at_home = |status: &NodeStatus| status.home == "us" && deciding_regions(status) == ["us"];
+    let status = await_keyspace(&cluster, 4, "default", "us commits alone", at_home).await;
+    assert!(status.goal.is_some());
+
+    run_until(&cluster, &words("quorum apply --system majority"), "majority").await;
+    cluster.members.iter_mut().for_each(|member| member.kill());
+    cluster.members.iter_mut().for_each(|member| member.start(false));
+    // This waits for a leader, and for the lock that an attempt to set the goal would hold.
+    run_until(&cluster, &words("keyspace create orders --home eu"), "orders").await;
+    let shown = run_ok(&cluster, &words("keyspace goal default")).await;
+    assert!(shown.contains("has no goal") && shown.contains("majority"), "{shown}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn weights_that_name_nodes_follow_the_members_without_a_goal() {
     let mut cluster = Cluster::prepare_in_regions(&REGIONS, "weighted 4/4 of (1=2, 2=2, 3, 4, 5)");
     cluster.bootstrap().await;

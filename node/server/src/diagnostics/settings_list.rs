@@ -38,6 +38,9 @@ impl SettingsList {
         self.add_optional("advertise.zone", advertise.zone.as_ref());
         self.add_optional("advertise.kubernetes_node", advertise.kubernetes_node.as_ref());
         self.add_optional("advertise.client_url", advertise.client_url.as_ref());
+        let goal = settings.initial_goal.as_ref();
+        self.add_optional("initial_goal.survive", goal.map(|goal| goal.survive));
+        self.add_optional("initial_goal.home", goal.map(|goal| &goal.home));
         self.add_debug("log.format", settings.log.format);
         self.add("log.level", &settings.log.level);
         self.add_debug("log.slow_request", settings.log.slow_request);

@@ -1,6 +1,7 @@
 //! Sets and ends the survival goal of a keyspace.
 
 use control::assessment::Change;
+use engine::requests::RequestHandle;
 use quorum::goal::{SurvivalGoal, Survive};
 use storage::machine::{GoalCommand, KeyspaceChange};
 use transport::wire::GOALS_SINCE;
@@ -75,6 +76,16 @@ impl KeyspaceAdmin {
     /// Ends the goal, if there is one. The quorum system stays as it is.
     async fn end_goal(&self, name: &str, dry_run: bool) -> Result<(), KeyspaceError> {
         let log = self.log_named(name)?;
+        self.await_current_status(name, &log).await?;
+        // Without a goal, nothing is written: an older build could not read the log entry.
+        if dry_run || log.status().goal.is_none() {
+            return Ok(());
+        }
+        self.write_payload(name, &log, GoalCommand::End.encode()).await
+    }
+
+    /// Waits until the status of `log` includes every acknowledged change.
+    pub(super) async fn await_current_status(&self, name: &str, log: &RequestHandle) -> Result<(), KeyspaceError> {
         let barrier = log.read_barrier(self.default.request_timeout).await;
         let slot = barrier.map_err(|failure| KeyspaceError::request_failed(name, failure))?;
         let published = log.wait_for_status(|status| status.digest_slot >= slot.0);
@@ -84,10 +95,6 @@ impl KeyspaceAdmin {
         {
             return Err(KeyspaceError::temporary("this node is catching up: try again"));
         }
-        // Without a goal, nothing is written: an older build could not read the log entry.
-        if dry_run || log.status().goal.is_none() {
-            return Ok(());
-        }
-        self.write_payload(name, &log, GoalCommand::End.encode()).await
+        Ok(())
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! * `home` creates and moves, `reads` switches local reads, `goal` sets survival goals, `limit` sets write rate limits,
 //!   `placement` and `move_plan` set placements, and `deletion` deletes, undeletes and purges.
+//! * `initial_goal` applies the goal in the settings to a new cluster.
 //! * `policy` sets size limits and client CA requirements.
 //! * `remote` calls a replica if the keyspace is placed on other nodes.
 //! * `error` builds the errors.
@@ -10,6 +11,7 @@ mod deletion;
 mod error;
 mod goal;
 mod home;
+mod initial_goal;
 mod limit;
 mod listing;
 mod move_plan;
