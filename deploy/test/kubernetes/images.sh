@@ -49,10 +49,10 @@ ENTRYPOINT ["/usr/bin/kubectl"]
 END
 }
 
-# build_image NAME CONTAINERFILE BINARY...: builds the last stage of a Containerfile, and loads it into all running machines.
-# The binaries replace the output of its stage `build`, and their libraries replace its base image.
-build_image() {
-    local context cluster number imports=()
+# build_last_stage NAME CONTAINERFILE BINARY...: the binaries replace the output of the Containerfile's stage `build`,
+# and their libraries replace its base image.
+build_last_stage() {
+    local context
     context=$(new_context "${@:3}")
     # Every machine stores the image twice, and symbols are most of its size.
     strip "$context"/out/usr/bin/*
@@ -60,6 +60,24 @@ build_image() {
         printf 'FROM scratch\nCOPY base/ /\n'
         tac "$2" | sed '/^FROM /,$d' | tac | sed 's#^COPY --from=build /out/#COPY out/#'
     } | build "$1" "$context"
+}
+
+# build_node_image NAME BINARY: the image of `./dev image`, under that name.
+build_node_image() {
+    local archive=$CLUSTER_STATE/node-image.tar
+    "$HERE/../../../dev" image --binary "$2" --out "$archive" >/dev/null
+    skopeo copy --quiet "oci-archive:$archive" "oci-archive:$CLUSTER_STATE/images/$(date +%s%N).tar:$1"
+    rm "$archive"
+}
+
+# build_image NAME CONTAINERFILE BINARY...: builds an image, and loads it into all running machines.
+build_image() {
+    local cluster number imports=()
+    if cmp --silent "$2" "$HERE/../../container/Containerfile"; then
+        build_node_image "$1" "$3"
+    else
+        build_last_stage "$@"
+    fi
     for cluster in $(clusters); do
         for number in $(machines); do
             [ ! -e "$CLUSTER_STATE/stopped/machine-$cluster-$number" ] || continue
