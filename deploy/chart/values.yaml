@@ -1,7 +1,8 @@
-# An empty or null value keeps the topology's default.
+# An empty or null value keeps the default, which is that of `topology` if you give one.
 
-# one-cluster, or TOPOLOGY/REGION for one of several Kubernetes clusters, such as nested-3x3/eu-west-1.
-topology: one-cluster
+# A preset of regions, network, quorum system, certificates and storage, such as nested-3x3; NAME/REGION also sets `region`.
+# The other values override it. By default one-cluster: three nodes in this Kubernetes cluster, with nothing specific to a cloud.
+topology: ""
 # Your own manifests instead of a topology: --set-file manifests=FILE, with the output of `kubectl kustomize`.
 manifests: ""
 
@@ -9,15 +10,28 @@ manifests: ""
 #     --set bootstrapUntil=$(date -u -d '+15 min' +%FT%TZ)
 bootstrapUntil: null
 
-# The next three values cannot change after the bootstrap, except by appending regions.
+# The next seven values cannot change after the bootstrap, except by appending regions. Only `region` differs between the regions.
 # The cluster's name, which appears in certificates and metrics.
 cluster: ""
-# Your regions, in the order of preference for the leader. Every topology except one-cluster takes two or more.
+# Your regions, in the order of preference for the leader, with at most 64 nodes in all:
+#     [{name: us-east-1, nodes: 3}, {name: eu-west-1, nodes: 2}]
+# A plain name has the topology's number of nodes, or three. For mcs-gke, `location` is that of the membership; by default the name.
 regions: []
-# Replaces synod.example.com in the peer addresses synod-<n>.<region>.<domain>.
+# The region of this Kubernetes cluster. Needed with several regions.
+region: ""
+# How regions reach each other: mcs, mcs-gke, lb-per-pod or host-network. Needed with several regions.
+network: ""
+# For lb-per-pod and host-network: the DNS domain of the peer addresses synod-<n>.<region>.<domain>.
 domain: ""
+# The quorum system of the bootstrap, such as "2 of (majority@us-east-1, majority@eu-west-1, majority@ap-northeast-1)". By default
+# the topology's, or majority. Change it later with `synod quorum apply`.
+quorumSystem: ""
+# A survival goal, zone or region. Right after the bootstrap, the cluster replaces its quorum system with one that it derives from
+# the goal. The first region is the home region. Change it later with `synod keyspace goal`.
+survive: ""
 
-# The CIDR ranges of the nodes of all regions, for the NetworkPolicy.
+# The CIDR ranges of the nodes of all regions, for the NetworkPolicy. Without them, any address reaches the peer port, which
+# requires a node's certificate. A topology with its own network has example ranges instead.
 peerRanges: []
 # Whether all ports listen on IPv6 too, and the Services use both families where available. Pods whose first address is IPv6 need
 # this. With host-network, first extend the machines' firewall to IPv6.
@@ -37,10 +51,10 @@ imagePullSecrets: []
 resources:
   cpu: ""
   memory: ""
-# How pods are spread: zones (one per zone and machine), machines (one per machine), or none for a test on one machine.
+# How pods are spread: zones (evenly; the first three need a zone each), machines (one per machine), or none for a test on one machine.
 spread: ""
 # Where nodes read their zone: pod (its label, since Kubernetes 1.35), node (the Node, with a ClusterRole), or none.
-# By default, a new installation uses pod, and a running one stays as it is.
+# By default, a new installation uses pod, or node with survive=zone, and a running one stays as it is.
 zones: ""
 nodeSelector: {}
 tolerations: []
@@ -62,11 +76,16 @@ storage:
   # Set ReadWriteOnce for classes without a CSI driver.
   accessMode: ""
 
-# Empty: the topology's default. In one-cluster, a Job creates the certificates once.
+# Empty: values if certificateFiles is set, or else the topology's default. With one region, a Job creates the certificates once.
+# values: the chart creates the Secret synod-certificates from certificateFiles.
 # secret: you create the Secret synod-certificates.
 # cert-manager: cert-manager issues and renews them. In one-cluster it also creates the CA.
 certificates: ""
+# PEM texts: ca.pem, and node-<n>.pem and node-<n>.key for each pod synod-<n>. `synod init --kubernetes` writes them to secrets.yaml.
+# New files restart no pod. Without files, an upgrade keeps the Secret.
+certificateFiles: {}
 # Whenever this text changes, a Job renews the certificates in synod-certificates, also expired ones. No pod restarts.
+# Not for certificates=values.
 #     --set renewCertificates=$(date -u +%FT%TZ)
 renewCertificates: ""
 # For cert-manager in one-cluster: whether you provide the Secret synod-ca, and the trusted CAs in the ConfigMap synod-authority,
@@ -75,9 +94,11 @@ existingCA: false
 
 # TLS for the client port, the ports of keyspaces and the admin port.
 tls:
-  # On by default with `secret` or `issuerRef`. With certificates=cert-manager, true is enough.
+  # On by default with `files`, `secret` or `issuerRef`. With certificates=cert-manager, true is enough.
   enabled: null
-  # The name of your Secret with tls.crt, tls.key and ca.crt. The README lists the names that the certificate needs.
+  # The PEM texts tls.crt, tls.key and ca.crt, for the Secret synod-tls. The README lists the names that the certificate needs.
+  files: {}
+  # Or the name of your Secret with these keys.
   secret: ""
   # Or an issuer of cert-manager that provides ca.crt, such as {kind: ClusterIssuer, name: internal}.
   issuerRef: {}
@@ -172,6 +193,12 @@ monitoring:
   namespace: ""
   # The URL of your copy of dashboards/runbooks, to which alerts link. By default, they give the path in the repository.
   runbookUrl: ""
+  # Creates a ConfigMap for each dashboard, which Grafana's sidecar loads. This needs no Prometheus operator.
+  dashboards: false
+  # The labels by which the sidecar selects them; by default {grafana_dashboard: "1"}.
+  dashboardLabels: {}
+  # An existing namespace that the sidecar watches; by default that of the release.
+  dashboardNamespace: ""
 
 # Whether the operator (docs/operating/operator.md) manages the pods.
 # The nodes then get an admin token, and upgrades of the chart keep the replica count and image that the operator has set.

@@ -151,6 +151,7 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"settings": {"log": {"levl": "debug"}}}, "there is no log.levl"),
     ({"settings": {"scrub": {"rest": "1h", "pause": "2h"}}}, "scrub.rest is the old name of scrub.pause"),
     ({"settings": {"listen": {"peers": "0.0.0.0:1"}}}, "is set by the topology"),
+    ({"settings": {"system": "majority"}}, "quorumSystem"),
     ({"backup": {"schedule": "daily"}}, "minute, hour"),
     ({"backup": {"keep": 3}}, "no backup is taken"),
     ({"restore": {"default": "default"}}, "no claim synod-backups"),

@@ -20,6 +20,7 @@ KINDS = {
     "apps/v1": ["StatefulSet"],
     "batch/v1": ["Job", "CronJob"],
     "cert-manager.io/v1": ["Certificate", "Issuer"],
+    "multicluster.x-k8s.io/v1alpha1": ["ServiceExport"],
     "net.gke.io/v1": ["ServiceExport"],
     "networking.k8s.io/v1": ["NetworkPolicy"],
     "policy/v1": ["PodDisruptionBudget"],
@@ -41,7 +42,7 @@ def path_of(version: str) -> str:
 
 def pages(running: Sequence[Object]) -> dict[str, Object]:
     """The responses of an API server that has these objects, by path."""
-    groups = [{"name": name.split("/")[0], "versions": [{"groupVersion": name, "version": "v1"}]} for name in KINDS if "/" in name]
+    groups = [{"name": name.split("/")[0], "versions": [{"groupVersion": name, "version": name.split("/")[1]}]} for name in KINDS if "/" in name]
     found: dict[str, Object] = {
         "/version": {"major": "1", "minor": "36", "gitVersion": "v1.36.0"},
         "/api": {"kind": "APIVersions", "versions": ["v1"]},

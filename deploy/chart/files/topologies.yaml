@@ -1,4 +1,5 @@
-# The choices for the value `topology`. Each renders the same objects as its directory in deploy/topologies.
+# The presets that the value `topology` names; templates/_layout.tpl applies them. Unless other values override it, each renders the
+# same objects as its directory in deploy/topologies. The first is the default, so it must not depend on a cloud.
 #
 #   regions    in order of leader preference; `location` is the region's name in a GKE fleet
 #   header, system, members    the parts of synod.toml that differ: its first comment, the quorum system, the comment on members

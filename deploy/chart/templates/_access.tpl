@@ -7,14 +7,20 @@
   {{- $given := $values.tls | default dict }}
   {{- $patches := $values.patches | default dict }}
   {{- $savesAsClient := and $config.backup.enabled (not $config.backup.allKeyspaces) }}
-  {{- if ternary $given.enabled (or $given.secret $given.issuerRef) (kindIs "bool" $given.enabled) }}
+  {{- $running := lookup "apps/v1" "StatefulSet" $config.namespace "synod" }}
+  {{- /* An upgrade without tls.files keeps their Secret, and does not turn TLS off. */}}
+  {{- $hasStoredFiles := lookup "v1" "Secret" $config.namespace "synod-tls" | dig "metadata" "annotations" "synod.dev/applied-files" "" }}
+  {{- $usesStoredFiles := and $hasStoredFiles (contains "synod-tls" (toJson $running.spec)) }}
+  {{- if ternary $given.enabled (or $given.secret $given.issuerRef $given.files $usesStoredFiles) (kindIs "bool" $given.enabled) }}
     {{- $tls := dict "secret" ($given.secret | default "synod-tls") "extraNames" $given.extraNames }}
     {{- $_ := set $tls "caSecret" ($given.caSecret | default $tls.secret) }}
     {{- if $given.issuerRef }}
       {{- $_ := set $tls "issuerRef" $given.issuerRef }}
+    {{- else if and (not $given.secret) (or $given.files $hasStoredFiles $config.certificates.fromValues) }}
+      {{- $_ := set $tls "fromValues" true }}
     {{- else if not $given.secret }}
       {{- if ne $config.certificates.source "cert-manager" }}
-        {{- fail "tls: name your own Secret in tls.secret, or use cert-manager with tls.issuerRef or certificates=cert-manager" }}
+        {{- fail "tls: give tls.files, name your own Secret in tls.secret, or use cert-manager with tls.issuerRef or certificates=cert-manager" }}
       {{- end }}
       {{- $_ := set $tls "issuerRef" (dict "kind" "Issuer" "name" "synod-ca") }}
     {{- end }}
@@ -31,7 +37,6 @@
   {{- end }}
 
   {{- /* The settings file gives only the first client URLs. The variable also corrects them when TLS is turned on or off later. */}}
-  {{- $running := lookup "apps/v1" "StatefulSet" $config.namespace "synod" }}
   {{- if or $config.tls (contains "SYNOD_ADVERTISE_CLIENT_URL" (toJson $running.spec)) }}
     {{- $address := printf "synod.%s.svc:2379" $config.namespace }}
     {{- if eq $config.network "host-network" }}{{ $address = printf "synod-$(POD_INDEX).%s.%s:2379" $config.region $config.domain }}{{ end }}
@@ -66,7 +71,10 @@ deadline. .token puts the token into the pod template itself.
   {{- else }}
     {{- if and $config.isNew (not $hasOwnFile) }}{{ $_ := set $config.security "SYNOD_OPERATORS_TOKEN_FILE" "/etc/synod/default-token/token" }}{{ end }}
     {{- $mayLackEnvFrom := or $values.manifests (contains "envFrom" (toJson $values.patches)) }}
-    {{- if or $given.enabled $given.value $given.existingSecret (and $mayLackEnvFrom ($config.security).SYNOD_OPERATORS_TOKEN_FILE) }}
+    {{- /* adminToken.value is in the same file as certificateFiles, and an upgrade without that file must restart no pod. */}}
+    {{- $staysMounted := and $config.certificates.fromValues
+        (lookup "apps/v1" "StatefulSet" $config.namespace "synod" | dig "spec" dict | toJson | contains "/etc/synod/operators/token") }}
+    {{- if or $given.enabled $given.value $given.existingSecret $staysMounted (and $mayLackEnvFrom ($config.security).SYNOD_OPERATORS_TOKEN_FILE) }}
       {{- $_ := set $config "token" true }}
     {{- end }}
   {{- end }}

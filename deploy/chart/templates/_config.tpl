@@ -11,12 +11,12 @@ Computes .config once: the defaults of the topology (or of `manifests`), overrid
       {{- $_ := set .Values "bootstrapUntil" .Values.founding }}
     {{- end }}
     {{- $config := include "synod.defaults" . | fromYaml }}
-    {{- include (ternary "synod.config.topology" "synod.config.manifests" (empty .Values.manifests)) (list . $config) }}
+    {{- include (ternary "synod.config.layout" "synod.config.manifests" (empty .Values.manifests)) (list . $config) }}
     {{- $_ := set . "defaults" (deepCopy $config) }}
     {{- /* Even an empty list has fields, unless there is no API server, as in `helm template` and Argo CD. Helm itself lists Secrets. */}}
     {{- $_ := set $config "seesCluster" (not (empty (lookup "v1" "Secret" $config.namespace ""))) }}
     {{- range list "pods" "settings" "storage" "certificates" "renewal" "backup" "bucket" "drill" "monitoring" "security" "running"
-        "zones" "tls" "token" "ports" }}
+        "bootstrapped" "zones" "certificateFiles" "tls" "tlsFiles" "token" "ports" }}
       {{- include (print "synod.config." .) (list $ $config) }}
     {{- end }}
     {{- $_ := set .defaults "Files" .Files }}
@@ -45,81 +45,11 @@ certificates: {source: secret}
 backup: {schedule: 23 */6 * * *, keep: 28, size: 100Gi, class: "", accessMode: ReadWriteOncePod}
 bucket: {}
 tls: {}
+fileSecrets: {}
+ignoredFiles: []
 zones: none
 keyspacePorts: []
 monitoring: {labels: {}, namespace: monitoring, runbookUrl: dashboards/runbooks}
-{{- end }}
-
-{{- /* This template and the following ones take the root context and the configuration, which they modify. */ -}}
-{{- define "synod.config.topology" }}
-  {{- $values := (first .).Values }}
-  {{- $config := last . }}
-  {{- $topologies := (first .).Files.Get "files/topologies.yaml" | fromYaml }}
-  {{- $name := splitList "/" $values.topology | first }}
-  {{- $topology := get $topologies $name }}
-  {{- if not $topology }}{{ fail (printf "topology: there is no %s, only %s" $name (keys $topologies | sortAlpha | join ", ")) }}{{ end }}
-
-  {{- $examples := list }}
-  {{- range $topology.regions }}{{ $examples = append $examples .name }}{{ end }}
-  {{- $regions := $values.regions | default $examples }}
-  {{- if ne (eq (len $regions) 1) (eq (len $examples) 1) }}
-    {{- fail "regions: one region needs the topology one-cluster, and several need another, such as nested-3x3/REGION" }}
-  {{- end }}
-  {{- if and $topology.peerRanges (not $values.peerRanges) (gt (len $regions) (len $examples)) }}
-    {{- fail (printf "peerRanges: list the CIDR ranges of all %d regions. The default has only %d, so the NetworkPolicy would block the others" (len $regions) (len $examples)) }}
-  {{- end }}
-  {{- if and $values.domain (not (has $topology.network (list "lb-per-pod" "host-network"))) }}
-    {{- fail (printf "domain: the peer addresses of %s use no domain" $name) }}
-  {{- end }}
-  {{- $_ := mergeOverwrite $config (pick $topology "network" "peerRanges" "header" "system") (dict "membersComment" $topology.members) }}
-  {{- range $key, $value := pick $values "cluster" "domain" }}{{ if $value }}{{ $_ := set $config $key $value }}{{ end }}{{ end }}
-
-  {{- $members := list }}
-  {{- range $index, $region := $regions }}
-    {{- /* Further regions are like the topology's last one. */}}
-    {{- $example := index $topology.regions (min $index (sub (len $examples) 1)) }}
-    {{- /* A renamed region is its own location. */}}
-    {{- $location := ternary $example.location $region (eq $region $example.name) }}
-    {{- $nodes := list }}
-    {{- range $pod := until (int $example.nodes) }}
-      {{- $nodes = append $nodes (add1 (len $members)) }}
-      {{- $members = append $members (dict "node" (last $nodes) "name" (printf "%s-%d" $region $pod) "region" $region "pod" $pod "location" $location) }}
-    {{- end }}
-    {{- if or (eq $values.topology (print $name "/" $region)) (and (eq $values.topology $name) (eq (len $regions) 1)) }}
-      {{- $_ := mergeOverwrite $config (dict "region" $region "reluctance" $index "nodes" $nodes "replicas" (len $nodes) "minDomains" (len $nodes)) }}
-      {{- if and $topology.backup (eq (add1 $index) (min (len $regions) (len $examples))) }}{{ $_ := mergeOverwrite $config.backup (dict "enabled" true "class" "synod") }}{{ end }}
-    {{- end }}
-  {{- end }}
-  {{- if not $config.region }}
-    {{- fail (printf "topology: give the region of this Kubernetes cluster, as %s/REGION with one of %s" $name (join ", " $regions)) }}
-  {{- end }}
-  {{- if gt (len $members) 64 }}{{ fail (printf "regions: a cluster has at most 64 members, not %d" (len $members)) }}{{ end }}
-  {{- $_ := set $config "members" $members }}
-  {{- if ne (len $regions) (len $examples) }}
-    {{- $_ := set $config "header" (printf "# %d nodes in %d regions, laid out like %s." (len $members) (len $regions) $name) }}
-  {{- end }}
-  {{- with $topology.systemTemplate }}{{ $_ := set $config "system" (include . (dict "regions" $regions "members" $members)) }}{{ end }}
-  {{- $_ := set $config "networkPolicy" (ne $config.network "host-network") }}
-  {{- $_ := set $config.certificates "source" $topology.certificates }}
-  {{- $_ := set $config.monitoring "enabled" $topology.monitoring }}
-  {{- with $topology.storage }}{{ include "synod.usePreset" (list $config .) }}{{ end }}
-{{- end }}
-
-{{- /* Commits need half of the regions, and at least two. The node derives the rule for elections. */ -}}
-{{- define "synod.system.nested" }}
-  {{- $terms := list }}
-  {{- range .regions }}
-    {{- /* Quotes keep a name from being read as a number or a keyword. */}}
-    {{- $terms = append $terms (printf (ternary "majority@%s" "majority@\\\"%s\\\"" (regexMatch "^[a-z]+-" .)) .) }}
-  {{- end -}}
-# The rule names regions, so it holds whichever zones the members have.
-system = "{{ div (add1 (len .regions)) 2 | max 2 }} of ({{ join ", " $terms }})"
-{{- end }}
-
-{{- /* The four votes of the first region commit, so an election needs all but three. */ -}}
-{{- define "synod.system.weighted" -}}
-# Four votes commit, and all but three elect a leader.
-system = "weighted {{ sub (len .members) 1 }}/4 of (1=2, 2=2{{ range slice .members 2 }}, {{ .node }}{{ end }})"
 {{- end }}
 
 {{- /* Arguments: configuration, preset. Only CSI drivers support ReadWriteOncePod. */ -}}
@@ -128,6 +58,7 @@ system = "weighted {{ sub (len .members) 1 }}/4 of (1=2, 2=2{{ range slice .memb
   {{- $_ := mergeOverwrite (first .).storage (dict "preset" (last .) "class" "synod" "accessMode" $mode) }}
 {{- end }}
 
+{{- /* This template and the following ones take the root context and the configuration, which they modify. */ -}}
 {{- define "synod.config.pods" }}
   {{- $values := (first .).Values }}
   {{- $config := last . }}
@@ -137,7 +68,7 @@ system = "weighted {{ sub (len .members) 1 }}/4 of (1=2, 2=2{{ range slice .memb
     {{- end }}
   {{- end }}
   {{- if and $values.peerRanges (not $config.networkPolicy) }}
-    {{- fail "peerRanges: this topology has no NetworkPolicy; use the machines' firewall" }}
+    {{- fail "peerRanges: no NetworkPolicy applies to these pods; use the machines' firewall" }}
   {{- end }}
   {{- with $values.bootstrapUntil }}
     {{- $form := "2006-01-02T15:04:05Z07:00" }}
@@ -193,7 +124,9 @@ system = "weighted {{ sub (len .members) 1 }}/4 of (1=2, 2=2{{ range slice .memb
     {{- $port := get $ports $key }}
     {{- if and $port (not (has $value (list (print "0.0.0.0:" $port) (print "[::]:" $port)))) }}
       {{- fail (printf "settings: the port of %s is set by the topology, so it must be 0.0.0.0:%s or [::]:%s; see the value ipv6" $key $port $port) }}
-    {{- else if regexMatch "^(cluster|node|data_dir|join|system|alpha|(member|certificates)\\..*)$" $key }}
+    {{- else if eq $key "system" }}
+      {{- fail "settings: system is set by the value quorumSystem" }}
+    {{- else if regexMatch "^(cluster|node|data_dir|join|alpha|(member|certificates)\\..*)$" $key }}
       {{- fail (printf "settings: %s is set by the topology" $key) }}
     {{- else if has $key (list "advertise.zone" "advertise.kubernetes_node") }}
       {{- fail (printf "settings: %s is set by the value zones" $key) }}
@@ -220,7 +153,10 @@ system = "weighted {{ sub (len .members) 1 }}/4 of (1=2, 2=2{{ range slice .memb
   {{- $ca := lookup "v1" "Secret" $config.namespace "synod-ca" }}
   {{- $issued := lookup "v1" "Secret" $config.namespace "synod-certificates" }}
   {{- $isOneCluster := eq $config.initialNodes (len $config.members) }}
-  {{- if and $isOneCluster (eq $certificates.source "secret") }}
+  {{- if or (eq ($values.certificates | default "") "values") (and $values.certificateFiles (not $values.certificates)) }}
+    {{- /* The pods read the same Secret as with `secret`. */}}
+    {{- $_ := set (set $certificates "source" "secret") "fromValues" true }}
+  {{- else if and $isOneCluster (eq $certificates.source "secret") }}
     {{- if eq $values.certificates "cert-manager" }}
       {{- if and $issued (not $ca) }}
         {{- fail "certificates: put the CA of the running nodes into a Secret first: kubectl create secret tls synod-ca --cert ca.pem --key ca.key" }}
@@ -245,7 +181,7 @@ system = "weighted {{ sub (len .members) 1 }}/4 of (1=2, 2=2{{ range slice .memb
       {{- $_ := set $certificates "job" true }}
     {{- end }}
   {{- end }}
-  {{- with $values.certificates }}{{ $_ := set $certificates "source" . }}{{ end }}
+  {{- if and $values.certificates (not $certificates.fromValues) }}{{ $_ := set $certificates "source" $values.certificates }}{{ end }}
 {{- end }}
 
 {{- /*
@@ -265,7 +201,9 @@ record, and the name of the Job takes its place.
     {{- fail "certificates: the change restarts the pods, which get no maintenance permit with expired certificates. First upgrade with only --set renewCertificates=$(date -u +%FT%TZ)" }}
   {{- end }}
   {{- if and $wanted (ne $wanted (dig "metadata" "annotations" "synod.dev/renewal" "" $issued)) }}
-    {{- if ne $config.certificates.source "secret" }}
+    {{- if $config.certificates.fromValues }}
+      {{- fail "renewCertificates: with certificates=values, the CA's key is not in Kubernetes. Run `synod certs renew` on the directory of `synod init`, and upgrade with -f secrets.yaml" }}
+    {{- else if ne $config.certificates.source "secret" }}
       {{- $_ := set $config.certificates "ignoresRenewal" true }}
     {{- else if not $config.seesCluster }}
       {{- /* A Job's pod template is immutable, so the name also changes with the values in it. */}}
@@ -282,13 +220,15 @@ record, and the name of the Job takes its place.
   {{- end }}
 {{- end }}
 
+{{- /* The bytes of the first certificate in a PEM text. */ -}}
+{{- define "synod.der" }}{{ regexFind "BEGIN CERTIFICATE-----[^-]+" . | splitList "-" | last | nospace | b64dec }}{{ end }}
+
 {{- /*
 Prints something if a PEM certificate has expired. Helm has no parser for it, but until 2049 the validity is a DER sequence of two
 times in ASCII.
 */ -}}
 {{- define "synod.hasExpired" }}
-  {{- $der := regexFind "BEGIN CERTIFICATE-----[^-]+" . | splitList "-" | last | nospace | b64dec }}
-  {{- with regexFind `\x30\x1e(\x17\x0d\d{12}Z){2}` $der }}
+  {{- with regexFind `\x30\x1e(\x17\x0d\d{12}Z){2}` (include "synod.der" .) }}
     {{- if (trunc -13 . | toDate "060102150405Z07").Before now }}true{{ end }}
   {{- end }}
 {{- end }}
@@ -387,7 +327,9 @@ times in ASCII.
   {{- $monitoring := (last .).monitoring }}
   {{- $byDefault := or $monitoring.enabled ($root.Capabilities.APIVersions.Has "monitoring.coreos.com/v1/PodMonitor") }}
   {{- $_ := set $monitoring "enabled" (ternary $given.enabled $byDefault (kindIs "bool" $given.enabled)) }}
-  {{- range $key, $value := pick $given "labels" "namespace" "runbookUrl" }}{{ if $value }}{{ $_ := set $monitoring $key $value }}{{ end }}{{ end }}
+  {{- range $key, $value := pick $given "labels" "namespace" "runbookUrl" "dashboards" "dashboardLabels" "dashboardNamespace" }}
+    {{- if $value }}{{ $_ := set $monitoring $key $value }}{{ end }}
+  {{- end }}
 {{- end }}
 
 {{- /*
@@ -424,9 +366,6 @@ in Argo CD, but a bootstrap deadline in the future can, and so can a namespace w
 {{- define "synod.config.running" }}
   {{- $root := first . }}
   {{- $config := last . }}
-  {{- /* Up to 0.3.0, nested-3x3 had this system. Nodes warn about a settings file that differs from their first one. */}}
-  {{- $file := lookup "v1" "ConfigMap" $config.namespace "synod-settings" | dig "data" "synod.toml" "" }}
-  {{- with and (eq (len $config.members) 9) (regexFind "(?m)^system = \"zones 2x2/2x2\"" $file) }}{{ $_ := set $config "system" . }}{{ end }}
   {{- with $running := lookup "apps/v1" "StatefulSet" $config.namespace "synod" }}
     {{- $_ := set $config "adopting" (and $root.Release.IsInstall (not (dig "metadata" "annotations" "meta.helm.sh/release-name" "" .))) }}
     {{- range .spec.template.spec.containers }}
@@ -440,15 +379,19 @@ in Argo CD, but a bootstrap deadline in the future can, and so can a namespace w
   {{- end }}
 {{- end }}
 
-{{- /* Running pods keep their source of the zone. `node` is no default, because not every installer may create a ClusterRole. */ -}}
+{{- /*
+Running pods keep their source of the zone.
+Not every installer may create a ClusterRole, so `node` is the default only for a goal that needs zones.
+*/ -}}
 {{- define "synod.config.zones" }}
   {{- $root := first . }}
   {{- $config := last . }}
-  {{- $zones := "pod" }}
+  {{- $zones := ternary "pod" "node" (not $config.needsZones) }}
   {{- with lookup "apps/v1" "StatefulSet" $config.namespace "synod" }}
     {{- $zones = ternary "pod" "none" (contains "SYNOD_ADVERTISE_ZONE" (toJson .spec)) }}
     {{- if contains "SYNOD_ADVERTISE_KUBERNETES_NODE" (toJson .spec) }}{{ $zones = "node" }}{{ end }}
   {{- end }}
   {{- if or $config.podRelease $root.Values.manifests }}{{ $zones = "none" }}{{ end }}
   {{- $_ := set $config "zones" ($root.Values.zones | default $zones) }}
+  {{- if and $config.needsZones (eq $config.zones "none") }}{{ fail "zones: survive=zone needs the nodes' zones; set zones=node or pod" }}{{ end }}
 {{- end }}

@@ -21,8 +21,8 @@ configuration of _config.tpl: the values, with the topology's defaults for those
 
 {{- /* The objects of all templates, without patches. Argument: a configuration. */ -}}
 {{- define "synod.all" }}
-  {{- range list "serviceaccount" "priorityclass" "storageclass" "configmaps" "token" "services" "statefulset" "poddisruptionbudget"
-      "networkpolicy" "certificates" "certifier" "renewal" "tls" "zones" "backup" "drill" "restore" "monitoring" }}
+  {{- range list "serviceaccount" "priorityclass" "storageclass" "configmaps" "token" "secrets" "services" "statefulset" "poddisruptionbudget"
+      "networkpolicy" "certificates" "certifier" "renewal" "tls" "zones" "backup" "drill" "restore" "monitoring" "dashboards" }}
 ---
     {{- include (print "synod." .) $ }}
   {{- end }}
@@ -132,6 +132,7 @@ securityContext:
   {{- with last . }}
     {{- if .address }}{{ regexReplaceAll ":\\d+$" .address "" }}
     {{- else if eq $config.network "mcs-gke" }}synod-{{ .pod }}.{{ .region }}.{{ .location }}.synod-peers.{{ $config.namespace }}.svc.clusterset.local
+    {{- else if eq $config.network "mcs" }}synod-{{ .pod }}.{{ .region }}.synod-peers.{{ $config.namespace }}.svc.clusterset.local
     {{- else if $config.network }}synod-{{ .pod }}.{{ .region }}.{{ $config.domain }}
     {{- else }}synod-{{ .pod }}.synod-peers.{{ $config.namespace }}.svc
     {{- end }}

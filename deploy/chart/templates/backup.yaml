@@ -69,7 +69,7 @@ spec:
                 {{- if .backup.allKeyspaces }}
                 - --all-keyspaces
                 - --token-file=/etc/synod/operators/token
-                {{- range until 3 }}
+                {{- range until (max 3 .initialNodes | int) }}
                 - --endpoint=synod-{{ . }}.synod-peers.{{ $.namespace }}.svc:7480
                 {{- end }}
               env: []

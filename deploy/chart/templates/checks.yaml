@@ -59,7 +59,7 @@
       {{- $_ := set $wanted "member" (slice $wanted.member 0 (len $found.member)) }}
     {{- end }}
     {{- with include "synod.difference" (prepend $identities "") }}
-      {{- $advice := "Give the topology, cluster, regions and domain used at the bootstrap; helm upgrade needs --reuse-values or all values" }}
+      {{- $advice := "Give the topology, cluster, regions, network and domain used at the bootstrap, and further nodes in addedNodes; helm upgrade needs --reuse-values or all values" }}
       {{- fail (printf "these values describe a different cluster from the one that runs here: %s. %s" . $advice) }}
     {{- end }}
   {{- end }}

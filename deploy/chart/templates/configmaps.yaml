@@ -22,6 +22,12 @@ data:
     cluster = {{ quote .cluster }}
     data_dir = "/var/lib/synod/node"
 {{ .system | default "" | nindent 4 }}
+    {{- with .goal }}
+
+    [initial_goal]
+    survive = {{ quote .survive }}
+    home = {{ quote .home }}
+    {{- end }}
 
     [listen]
     peers = "0.0.0.0:7400"
@@ -37,7 +43,7 @@ data:
 
     [log]
     format = "json"
-    {{- range $index, $_ := .members }}
+    {{- range $index, $_ := .listedMembers | default .members }}
     {{- $host := include "synod.peerHost" (list $ .) }}
 {{ if and (eq $index 0) $.membersComment }}{{ nindent 4 $.membersComment }}{{ end }}
     [[member]]

@@ -7,8 +7,9 @@ twice, without and with the other values, and the difference is applied to these
 {{- define "synod.config.manifests" }}
   {{- $values := (first .).Values }}
   {{- $config := last . }}
-  {{- if or $values.cluster $values.regions $values.domain (ne $values.topology "one-cluster") }}
-    {{- fail "manifests: they define their own names, so omit topology, cluster, regions and domain" }}
+  {{- $layout := pick $values "cluster" "region" "regions" "network" "domain" "quorumSystem" "survive" | values | compact }}
+  {{- if or $layout (ne ($values.topology | default "one-cluster") "one-cluster") }}
+    {{- fail "manifests: they define their own layout, so omit topology, cluster, region, regions, network, domain, quorumSystem and survive" }}
   {{- end }}
   {{- $objects := dict }}
   {{- include "synod.parse" (list $objects $values.manifests) }}
@@ -140,6 +141,8 @@ twice, without and with the other values, and the difference is applied to these
   {{- range $name, $_ := $objects }}
     {{- if eq .kind "Namespace" }}
       {{- $_ := unset $objects $name }}
+    {{- else if and $config.monitoring.dashboardNamespace (hasPrefix "ConfigMap/synod-dashboard-" $name) }}
+      {{- /* They stay in Grafana's namespace. */}}
     {{- else if .metadata.namespace }}
       {{- $_ := set .metadata "namespace" $config.namespace }}
     {{- else if and (has .kind (list "PriorityClass" "StorageClass")) (ne $config.namespace $config.origin) }}

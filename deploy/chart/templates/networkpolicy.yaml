@@ -51,6 +51,35 @@ spec:
     - ports:
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
+{{- if .admitsAnyPeer }}
+{{- $private := list }}
+{{- range list "10.0.0.0/8" "172.16.0.0/12" "192.168.0.0/16" "100.64.0.0/10" (and .ipv6 "fc00::/7") | compact }}
+  {{- $private = append $private (dict "ipBlock" (dict "cidr" .)) }}
+{{- end }}
+---
+# Without peerRanges, the addresses of the other regions are unknown. The peer port accepts only the certificates of this cluster's
+# nodes. Where pods reach each other, `synod status` also needs the admin port, whose changes need the token.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: synod-peers
+  namespace: {{ quote .namespace }}
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: synod
+  policyTypes: [Ingress, Egress]
+  {{- range $direction, $peers := dict "ingress" "from" "egress" "to" }}
+  {{ $direction }}:
+    - ports:
+        - {port: 7400, protocol: UDP}
+    {{- if hasPrefix "mcs" $.network }}
+    - {{ $peers }}: {{ toJson $private }}
+      ports:
+        - {port: 7480, protocol: TCP}
+    {{- end }}
+  {{- end }}
+{{- end }}
 {{- with .keyspacePolicy }}
 ---
 apiVersion: networking.k8s.io/v1

@@ -39,7 +39,7 @@ spec:
             {{- if $.tls }}
             - --cacert=/etc/synod/tls/ca.crt
             {{- end }}
-            {{- range until 3 }}
+            {{- range until (max 3 $.initialNodes | int) }}
             - --endpoint=synod-{{ . }}.synod-peers{{ if $.tls }}.{{ $.namespace }}.svc{{ end }}:7480
             {{- end }}
             {{- if $.restoreIdentitySecret }}

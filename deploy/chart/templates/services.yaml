@@ -50,9 +50,9 @@ spec:
     - {name: keyspace-{{ .port }}, port: {{ .port }}, targetPort: {{ .port }}, protocol: TCP}
     {{- end }}
     {{- end }}
-{{- if eq .network "mcs-gke" }}
+{{- if hasPrefix "mcs" .network }}
 ---
-apiVersion: net.gke.io/v1
+apiVersion: {{ ternary "net.gke.io/v1" "multicluster.x-k8s.io/v1alpha1" (eq .network "mcs-gke") }}
 kind: ServiceExport
 metadata:
   name: synod-peers
