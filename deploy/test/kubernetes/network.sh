@@ -4,12 +4,13 @@
 REGISTRY=registry.example.com
 REGISTRY_ADDRESS=10.0.0.1
 
-# Prints the configuration of CoreDNS. The TTLs are kubeadm's. Names of other regions resolve to pod addresses, in the forms of GKE's
-# multi-cluster Services and of the component lb-per-pod. Those of the standard multi-cluster Services exist only for exported
-# Services: provider.py writes them to a zone file. The registry has the only other name.
+# Prints the configuration of CoreDNS. The TTLs are kubeadm's. Names of other regions resolve to pod addresses, in the
+# forms of GKE's multi-cluster Services and of the component lb-per-pod. Those of the standard multi-cluster Services
+# exist only for exported Services: provider.py writes them to a zone file. The registry has the only other name.
 print_corefile() {
     local cluster label='([^.]+)' addresses
     addresses=$(clusters | sed 's/.*/10.&.0.1/' | xargs)
+    local pod="^$label\\.$label" service="$label\\.$label\\.svc\\.clusterset\\.local\\.\$"
     for cluster in $(clusters); do
         cat <<END
 cluster.local {
@@ -38,9 +39,9 @@ END
     cat <<END
 clusterset.local synod.example.com {
     bind $addresses
-    rewrite stop name regex ^$label\.$label\.[^.]+\.$label\.$label\.svc\.clusterset\.local\.\$ {1}.{3}.{4}.svc.{2}.fleet. answer auto
-    rewrite stop name regex ^$label\.$label\.$label\.$label\.svc\.clusterset\.local\.\$ {1}.{3}.{4}.{2}.exports. answer auto
-    rewrite stop name regex ^$label\.$label\.synod\.example\.com\.\$ {1}.synod-peers.synod.svc.{2}.fleet. answer auto
+    rewrite stop name regex $pod\.[^.]+\.$service {1}.{3}.{4}.svc.{2}.fleet. answer auto
+    rewrite stop name regex $pod\.$service {1}.{3}.{4}.{2}.exports. answer auto
+    rewrite stop name regex $pod\.synod\.example\.com\.\$ {1}.synod-peers.synod.svc.{2}.fleet. answer auto
     forward . 127.0.0.1:1053
 }
 $REGISTRY {
@@ -81,7 +82,8 @@ END
     supervise registry docker-registry serve /run/registry.yaml &
 }
 
-# disconnect CLUSTER: silently drops all packets between its machines and those of other clusters. Its API server stays reachable.
+# disconnect CLUSTER: drops all packets between its machines and those of other clusters.
+# Its API server stays reachable.
 disconnect() {
     in_network nft --file - <<END
 table ip disconnected$1 {
