@@ -14,6 +14,7 @@ import compose
 import manifests
 import mutants
 import naive
+import renaming
 import rules
 from quorums import Quorums
 
@@ -72,6 +73,7 @@ def main():
     found, applied = judge(clusters, arguments.synod)
     faults += [f"{where}: {rule}: {fault}" for rule, where, fault in found]
     faults += [f"compose: {fault}" for fault in compose.faults(arguments.synod)]
+    faults += [f"renaming: {fault}" for fault in renaming.faults()]
     for fault in faults:
         print(fault, file=sys.stderr)
     count = len(rules.REGION_RULES) + len(rules.TOPOLOGY_RULES)

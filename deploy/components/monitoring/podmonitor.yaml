@@ -18,6 +18,7 @@ spec:
       relabelings:
         - targetLabel: job
           replacement: synod
+        # base/cluster-name replaces this with the name in synod.toml.
         - targetLabel: cluster
           replacement: example
         - targetLabel: region

@@ -1,4 +1,5 @@
 # Peers identify a node by its number and region, never by its address.
+# base/cluster-name replaces `example` with the name in synod.toml.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:

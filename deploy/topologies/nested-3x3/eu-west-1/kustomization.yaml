@@ -3,6 +3,8 @@ kind: Kustomization
 resources:
   - ../../../base
   - certificates.yaml
+transformers:
+  - ../../../base/cluster-name
 components:
   - ../cluster
   - ../../../regions/eu-west-1

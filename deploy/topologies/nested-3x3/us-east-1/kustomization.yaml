@@ -3,6 +3,8 @@ kind: Kustomization
 resources:
   - ../../../base
   - certificates.yaml
+transformers:
+  - ../../../base/cluster-name
 components:
   - ../cluster
   - ../../../regions/us-east-1

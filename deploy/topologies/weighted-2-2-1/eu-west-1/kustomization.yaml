@@ -2,6 +2,8 @@ apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
   - ../../../base
+transformers:
+  - ../../../base/cluster-name
 components:
   - ../cluster
   - ../../../regions/eu-west-1
