@@ -15,7 +15,7 @@ bootstrapUntil: null
 cluster: ""
 # Your regions, in the order of preference for the leader, with at most 64 nodes in all:
 #     [{name: us-east-1, nodes: 3}, {name: eu-west-1, nodes: 2}]
-# A plain name has the topology's number of nodes, or three. For mcs-gke, `location` is that of the membership; by default the name.
+# A plain name has the topology's number of nodes, or three. For mcs-gke, `location` is the membership's, if not the name.
 regions: []
 # The region of this Kubernetes cluster. Needed with several regions.
 region: ""
@@ -51,7 +51,7 @@ imagePullSecrets: []
 resources:
   cpu: ""
   memory: ""
-# How pods are spread: zones (evenly; the first three need a zone each), machines (one per machine), or none for a test on one machine.
+# How pods are spread: zones (the first three need one each), machines (one per machine), or none for a test on one machine.
 spread: ""
 # Where nodes read their zone: pod (its label, since Kubernetes 1.35), node (the Node, with a ClusterRole), or none.
 # By default, a new installation uses pod, or node with survive=zone, and a running one stays as it is.
@@ -76,12 +76,12 @@ storage:
   # Set ReadWriteOnce for classes without a CSI driver.
   accessMode: ""
 
-# Empty: values if certificateFiles is set, or else the topology's default. With one region, a Job creates the certificates once.
+# Empty: values if certificateFiles is set, or else the topology's default. With one region, a Job creates them once.
 # values: the chart creates the Secret synod-certificates from certificateFiles.
 # secret: you create the Secret synod-certificates.
 # cert-manager: cert-manager issues and renews them. In one-cluster it also creates the CA.
 certificates: ""
-# PEM texts: ca.pem, and node-<n>.pem and node-<n>.key for each pod synod-<n>. `synod init --kubernetes` writes them to secrets.yaml.
+# PEM texts: ca.pem, and node-<n>.pem and node-<n>.key for each pod synod-<n>, as in the secrets.yaml of `synod init`.
 # New files restart no pod. Without files, an upgrade keeps the Secret.
 certificateFiles: {}
 # Whenever this text changes, a Job renews the certificates in synod-certificates, also expired ones. No pod restarts.

@@ -24,6 +24,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "policy"))
 import bootstrap
 import chart_access
 import chart_bucket
+import chart_layout
 import chart_settings
 import check
 import manifests
@@ -127,6 +128,7 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
     }),
     *chart_access.EFFECTS,
     *chart_bucket.EFFECTS,
+    *chart_layout.EFFECTS,
 ]
 
 # Bad values, each with a fragment of the expected error.
@@ -161,6 +163,7 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"manifests": "mine.yaml", "cluster": "orders"}, "omit"),
     *chart_access.REJECTIONS,
     *chart_bucket.REJECTIONS,
+    *chart_layout.REJECTIONS,
 ]
 
 
@@ -415,6 +418,7 @@ def faults(synod: str, versions: list[str]) -> Iterator[str]:
     yield from component_holds(synod)
     yield from chart_bucket.component_matches()
     yield from chart_access.faults(synod)
+    yield from chart_layout.faults(synod, made)
     yield from chart_settings.faults(synod, quick=versions != schemas.VERSIONS)
     yield from values_take_effect(made)
     yield from schemas.faults(schemas.distinct(made), versions)

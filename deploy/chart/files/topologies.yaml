@@ -49,9 +49,7 @@ grid-3x3:
     # beside the leader cross no ocean while its region is whole. The price: a lost region stops elections until it is back,
     # so the cluster stops if that was the leader's; and a region destroyed for good can take acknowledged writes along.
     # Choose it only if fast writes are worth that.
-  system: |-
-    # A row of the grid for each region.
-    system = "grid regions each-row/rows"
+  systemTemplate: synod.system.grid
   members: |-
     # Clients get `client_url` from the call MemberList: for every member the Service of the region where they ask.
 

@@ -202,6 +202,17 @@ Arguments: root context, configuration.
 system = "{{ div (add1 (len .regions)) 2 | max 2 }} of ({{ join ", " $terms }})"
 {{- end }}
 
+{{- /* All nodes of any one region commit. Argument: the configuration. */ -}}
+{{- define "synod.system.grid" }}
+  {{- range .regions }}
+    {{- if eq .nodes 1 }}
+      {{- fail (printf "regions: in grid-3x3, the only node of %s would commit alone; give it two or more, or set quorumSystem" .name) }}
+    {{- end }}
+  {{- end -}}
+# A row of the grid for each region.
+system = "grid regions each-row/rows"
+{{- end }}
+
 {{- /* The four votes of the first region commit, so an election needs all but three. Argument: the configuration. */ -}}
 {{- define "synod.system.weighted" }}
   {{- if ne (first .regions).nodes 2 }}
