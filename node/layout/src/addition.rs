@@ -62,7 +62,7 @@ pub struct AddedNode {
 
 impl ClusterDirectory {
     /// Writes the directories of nodes that join when they start. If one node cannot be added, none is.
-    pub fn add_nodes(&self, new: &[NewNode<'_>]) -> Result<Vec<AddedNode>, LayoutError> {
+    pub fn add_nodes(&mut self, new: &[NewNode<'_>]) -> Result<Vec<AddedNode>, LayoutError> {
         let (members, addresses) = (self.read_members()?, self.peer_addresses());
         let mut active = addresses.clone();
         active.retain(|node, _| self.is_active(*node));
@@ -89,7 +89,11 @@ impl ClusterDirectory {
         create_dir(&staging, 0o755)?;
         let written = self.write_nodes(&planned, &active, &staging, number);
         let _ = fs::remove_dir_all(&staging);
-        written.map(|()| planned.into_iter().map(|(added, _)| added).collect())
+        written?;
+        let added = Vec::from_iter(planned.into_iter().map(|(added, _)| added));
+        let dirs = added.iter().map(|one| (one.layout.member.node, one.directory.clone()));
+        self.node_dirs.extend(dirs);
+        Ok(added)
     }
 
     /// Returns the regions of the members, and of the nodes that are about to join.

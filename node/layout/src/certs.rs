@@ -125,6 +125,14 @@ impl CertificateFiles {
         }
     }
 
+    /// Returns the paths of the files in `dir` for the client port and the admin port of a region's pods.
+    pub(crate) fn for_region(dir: &Path, region: &str) -> Self {
+        Self {
+            certificate: dir.join(format!("tls-{region}.pem")),
+            key: dir.join(format!("tls-{region}.key")),
+        }
+    }
+
     /// Returns the paths of a client's files in `dir`.
     pub fn for_client(dir: &Path, name: &str) -> Self {
         Self {
@@ -144,6 +152,14 @@ impl IssuedCertificate {
     /// Writes the certificate and the key. Without `force`, writes nothing if either file already exists.
     pub fn write_to(&self, files: &CertificateFiles, force: bool) -> Result<(), CertsError> {
         write_pair(files, &self.certificate, &self.key, force)
+    }
+
+    /// Stages the key and the certificate, which keep the owner and the permissions of existing files.
+    pub(crate) fn stage(&self, files: &CertificateFiles) -> Result<[StagedFile; 2], CertsError> {
+        Ok([
+            StagedFile::replacing(&files.key, &self.key, 0o600)?,
+            StagedFile::replacing(&files.certificate, &self.certificate, 0o644)?,
+        ])
     }
 
     /// Writes the certificate and the key into `dir`, under the file names of the node in `identity`.
@@ -362,6 +378,21 @@ impl CertificateAuthority {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let earliest = previous.iter().map(|old| old.not_before + 1).fold(0, i64::max);
         set_validity(&mut params, days, Duration::from_secs(earliest.cast_unsigned()));
+        self.sign(params)
+    }
+
+    /// Issues a certificate for client ports and admin ports. It identifies neither a node nor a client.
+    pub(crate) fn issue_server(
+        &self,
+        name: &str,
+        hosts: &[String],
+        days: u32,
+    ) -> Result<IssuedCertificate, CertsError> {
+        hosts.iter().try_for_each(|host| check_host(host))?;
+        let mut params = CertificateParams::new(hosts)?;
+        params.distinguished_name = common_name(name);
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        set_validity(&mut params, days, Duration::ZERO);
         self.sign(params)
     }
 

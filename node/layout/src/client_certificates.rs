@@ -19,7 +19,7 @@ use crate::staged_file::StagedFile;
 use crate::{ClusterDirectory, LayoutError, bundle};
 
 /// The certificate revocation list (CRL).
-const CRL_FILE: &str = "crl.pem";
+pub(crate) const CRL_FILE: &str = "crl.pem";
 /// The client certificates that were overwritten before their expiry. They stay valid until they are revoked.
 const REPLACED_FILE: &str = "replaced-clients.pem";
 

@@ -12,6 +12,7 @@ use transport::Identity;
 
 use crate::certs::{CertificateAuthority, CertificateFiles, CertsError, file_error};
 use crate::inspect::CertificateSummary;
+use crate::kubernetes::Installation;
 use crate::membership::Membership;
 use crate::{CA_DIR, CERTIFICATES_DIR, LayoutError, SETTINGS_FILE, bundle};
 
@@ -30,6 +31,8 @@ pub struct ClusterDirectory {
     pub(crate) issued: BTreeSet<NodeId>,
     /// `None` if no command has reached the cluster yet.
     pub(crate) membership: Option<Membership>,
+    /// `None` for a cluster on machines.
+    pub(crate) installation: Option<Installation>,
     _lock: File,
 }
 
@@ -48,15 +51,28 @@ impl ClusterDirectory {
         let lock = File::open(&ca_dir).map_err(file_error("read", &ca_dir))?;
         lock.lock().map_err(file_error("lock", &ca_dir))?;
         let root = find_root(&ca_dir).to_owned();
+        let installation = Installation::load(&ca_dir)?;
+        // The subdirectories of an installation are regions, whatever their names.
+        let node_dirs = match installation {
+            Some(_) => BTreeMap::new(),
+            None => list_numbered(&root, "n", "")?,
+        };
         Ok(ClusterDirectory {
             ca: CertificateAuthority::load_any(&ca_dir)?,
-            node_dirs: list_numbered(&root, "n", "")?,
+            node_dirs,
+            installation,
             issued: list_numbered(&ca_dir, "node-", ".pem")?.into_keys().collect(),
             membership: Membership::load(&ca_dir)?,
             root,
             ca_dir,
             _lock: lock,
         })
+    }
+
+    /// Returns the path of the directory.
+    #[must_use]
+    pub fn root(&self) -> &Path {
+        &self.root
     }
 
     /// Returns the cluster's CA.

@@ -80,6 +80,7 @@ impl ClusterDirectory {
     #[must_use]
     pub fn admin_access(&self) -> AdminAccess {
         let (addresses, mut access) = (self.peer_addresses(), AdminAccess::default());
+        access.ca_file = self.installation.as_ref().map(|_| self.ca_file());
         for (node, dir) in self.current_dirs().filter(|(node, _)| !self.is_removed(**node)) {
             if let Ok(existing) = ExistingNode::read(dir, self.ca.cluster(), *node)
                 && let Some((host, _)) = addresses.get(node).and_then(|address| split_address(address))

@@ -10,7 +10,7 @@ use quorum::NodeId;
 use storage::{DirectoryStatus, Store};
 use transport::identity::IdentityError;
 
-use super::{ClusterLayout, KEYSPACE_CA_DIR, KEYSPACE_CA_SETTING, NodeLayout};
+use super::{ClusterDirectory, ClusterLayout, KEYSPACE_CA_DIR, KEYSPACE_CA_SETTING, NodeLayout};
 use crate::certs::{CertificateAuthority, CertificateFiles, CertsError};
 
 /// The subdirectory with the CA and its key, beside the directories of the nodes.
@@ -51,6 +51,14 @@ pub enum LayoutError {
     /// The directory lacks this node.
     #[error("there is no node {node} in {dir}", dir = .0.display(), node = .1)]
     UnknownNode(PathBuf, NodeId),
+    /// The installation lacks this region.
+    #[error(
+        "the cluster has no region {0}, only {1}. To add a region, see \"Several regions\" in deploy/chart/README.md"
+    )]
+    UnknownRegion(String, String),
+    /// The cluster would have more members than a configuration can hold.
+    #[error("a cluster has at most {max} nodes, not {0}", max = quorum::NodeSet::CAPACITY)]
+    TooManyNodes(usize),
     /// The directory has no certificate of this client.
     #[error("{dir} has no certificate of the client {name:?}: check the name, or give the file with --cert", dir = .0.display(), name = .1)]
     UnknownClient(PathBuf, String),
@@ -101,24 +109,12 @@ pub enum LayoutError {
 }
 
 impl ClusterLayout {
-    /// Writes a directory for each node, named after it, into `root`, which must be new or empty. The CA with its key
-    /// and a copy of the admin token are beside those directories.
+    /// Writes a directory for each node, named after it, into `root`, which must be new or empty. The CA with its key,
+    /// a copy of the admin token and the scrape configuration are beside those directories.
     pub fn write_directories(&self, root: &Path) -> Result<(), LayoutError> {
         self.validate()?;
-        let status = Store::try_directory_status(root).map_err(std::io::Error::other);
-        if status.map_err(creating(root))? != DirectoryStatus::Nothing {
-            return Err(LayoutError::NotEmpty(root.to_owned()));
-        }
-        let (ca, token) = (self.create_ca()?, generate_token().map_err(LayoutError::Random)?);
-        fs::create_dir_all(root).map_err(creating(root))?;
-        // Of two concurrent processes, only one can create this directory.
-        let ca_dir = root.join(CA_DIR);
-        DirBuilder::new()
-            .mode(0o700)
-            .create(&ca_dir)
-            .map_err(creating(&ca_dir))?;
-        ca.write(&ca_dir, false)?;
-        write_new(&root.join(TOKEN_FILE), &token, 0o600)?;
+        let ca = self.create_ca()?;
+        let token = create_root(root, &ca)?;
         for node in &self.nodes {
             let dir = root.join(&node.member.name);
             DirBuilder::new().mode(0o755).create(&dir).map_err(creating(&dir))?;
@@ -138,7 +134,7 @@ impl ClusterLayout {
             }
             self.write_settings(node, &dir.join(SETTINGS_FILE))?;
         }
-        Ok(())
+        ClusterDirectory::open(root)?.update_scrape_config().map(drop)
     }
 
     /// Creates a CA for this cluster, in memory.
@@ -175,13 +171,32 @@ impl ClusterLayout {
     }
 }
 
+/// Creates the directory of a new cluster with its CA, and returns the admin token that it has written there.
+pub(crate) fn create_root(root: &Path, ca: &CertificateAuthority) -> Result<String, LayoutError> {
+    let status = Store::try_directory_status(root).map_err(std::io::Error::other);
+    if status.map_err(creating(root))? != DirectoryStatus::Nothing {
+        return Err(LayoutError::NotEmpty(root.to_owned()));
+    }
+    let token = generate_token().map_err(LayoutError::Random)?;
+    fs::create_dir_all(root).map_err(creating(root))?;
+    // Of two concurrent processes, only one can create this directory.
+    let ca_dir = root.join(CA_DIR);
+    DirBuilder::new()
+        .mode(0o700)
+        .create(&ca_dir)
+        .map_err(creating(&ca_dir))?;
+    ca.write(&ca_dir, false)?;
+    write_new(&root.join(TOKEN_FILE), &token, 0o600)?;
+    Ok(token)
+}
+
 fn generate_token() -> io::Result<String> {
     let mut random = [0_u8; 32];
     File::open("/dev/urandom")?.read_exact(&mut random)?;
     Ok(random.map(|byte| format!("{byte:02x}")).concat() + "\n")
 }
 
-fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), LayoutError> {
+pub(crate) fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), LayoutError> {
     let file = File::options().write(true).create_new(true).mode(mode).open(path);
     let mut file = file.map_err(creating(path))?;
     file.write_all(text.as_bytes())
@@ -189,7 +204,7 @@ fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), LayoutError> {
         .map_err(creating(path))
 }
 
-fn creating(path: &Path) -> impl FnOnce(io::Error) -> LayoutError {
+pub(crate) fn creating(path: &Path) -> impl FnOnce(io::Error) -> LayoutError {
     move |cause| LayoutError::Create {
         path: path.to_owned(),
         cause,

@@ -6,6 +6,8 @@
 //! * [`certs`]: the certificate authority
 //! * `files`: writes certificates, tokens and directories
 //! * `settings_file`: formats a node's settings
+//! * [`kubernetes`]: the chart's values and secrets, in place of the nodes' directories
+//! * `scrape_config`: generates the configuration for Prometheus
 //! * [`inspect`]: reads a certificate
 //! * `directory`, `existing_node`: read the directory of an existing cluster, and those of its nodes
 //! * `membership`: which of those nodes are members
@@ -24,10 +26,12 @@ mod directory;
 mod existing_node;
 mod files;
 pub mod inspect;
+pub mod kubernetes;
 mod membership;
 mod port_choice;
 mod renewal;
 mod rotation;
+mod scrape_config;
 mod settings_file;
 mod staged_file;
 mod template;
@@ -43,6 +47,7 @@ pub use files::{CA_DIR, LayoutError, NODE_DAYS, SETTINGS_FILE, TOKEN_FILE};
 use quorum::{Configuration, Incarnation, Member, NodeId, Proposal, Role};
 pub use renewal::{RenewalRequest, RenewedCertificate};
 pub use rotation::{Rotation, RotationStep};
+pub use scrape_config::{RULES_DIR, SCRAPE_CONFIG_FILE};
 use settings::normalize::join_address;
 use settings::{ListenAddresses, PeerCertificateFiles};
 use settings_file::Setting;

@@ -42,7 +42,8 @@ pub struct RenewedCertificate {
 
 impl ClusterDirectory {
     /// Gives nodes new keys, and certificates with their present names. No file is replaced until all new ones are
-    /// written. The old keys are not read, so repeating an interrupted renewal completes it.
+    /// written. Repeating an interrupted renewal completes it. In Kubernetes, the certificate of each affected region's
+    /// ports is renewed too, and [`ClusterDirectory::update_secrets`] must follow.
     pub fn renew(&mut self, request: &RenewalRequest) -> Result<Vec<RenewedCertificate>, LayoutError> {
         let known = self.nodes_with_certificates();
         let nodes = if request.nodes.is_empty() {
@@ -57,6 +58,8 @@ impl ClusterDirectory {
         if let Some(node) = request.nodes.difference(&known).next() {
             return Err(LayoutError::UnknownNode(self.root.clone(), *node));
         }
+        // The files that the new secrets need must be readable before anything changes.
+        self.format_secrets()?;
         let (mut staged, mut renewed) = (Vec::new(), Vec::new());
         if request.extends_ca {
             let bundle = self.ca.extend(CA_DAYS.max(request.days + 1))?;
@@ -76,6 +79,7 @@ impl ClusterDirectory {
             }
             staged.append(&mut files);
         }
+        staged.extend(self.stage_server_renewals(renewed.iter().map(|one| one.node), request)?);
         StagedFile::commit(&staged)?;
         Ok(renewed)
     }
@@ -111,10 +115,12 @@ impl ClusterDirectory {
         self.node_dirs.keys().chain(&self.issued).copied().collect()
     }
 
-    /// Returns the certificates that a node may be using: the one in its directory, and the one beside the CA.
+    /// Returns the certificates that a node may be using: the one in its directory, the one beside the CA, and in
+    /// Kubernetes that of its region's ports.
     pub fn read_node_certificates(&self, node: NodeId) -> Result<Vec<CertificateSummary>, CertsError> {
         let read = |files: CertificateFiles| Ok(read_certificate(&files.certificate, self.ca.cluster(), node)?.1);
-        self.certificate_files(node).into_iter().map(read).collect()
+        let own = self.certificate_files(node).into_iter().map(read);
+        own.chain(self.read_server_certificate(node).transpose()).collect()
     }
 
     /// Returns the CAs that a node trusts once it has the files of this directory.
@@ -162,8 +168,7 @@ impl ClusterDirectory {
         let issued = self.ca.reissue(&identities[0], &hosts, request.days, &previous)?;
         let mut renewed = Vec::new();
         for files in places {
-            staged.push(StagedFile::replacing(&files.key, &issued.key, 0o600)?);
-            staged.push(StagedFile::replacing(&files.certificate, &issued.certificate, 0o644)?);
+            staged.extend(issued.stage(&files)?);
             renewed.push(RenewedCertificate {
                 node,
                 files,

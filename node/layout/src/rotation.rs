@@ -119,6 +119,7 @@ impl ClusterDirectory {
         }
         // Nodes load no files while the CA of their certificate is expired.
         self.ca.check_unexpired()?;
+        self.format_secrets()?;
         for (_, dir) in self.current_dirs().filter(|(node, _)| self.is_active(**node)) {
             self.updated_trust(dir)?;
         }
@@ -168,6 +169,7 @@ impl ClusterDirectory {
             changed.extend(self.reissue_nodes(rotation)?);
             changed.extend(self.reissue_clients(&rotation.old)?);
         }
+        changed.extend(self.update_secrets()?);
         Ok(changed)
     }
 

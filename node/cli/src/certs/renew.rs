@@ -11,6 +11,7 @@ use serde_json::json;
 use super::loaded::{ClusterReport, OUTDATED};
 use super::{abbreviate, parse_node};
 use crate::advice::quote;
+use crate::init::helm::{describe_upgrade, upgrade_commands};
 use crate::init::membership::MembershipOptions;
 use crate::output::{format_warnings, print_result_with_advice};
 
@@ -18,7 +19,8 @@ use crate::output::{format_warnings, print_result_with_advice};
 #[command(after_help = "\
 Each node gets a new key, and a certificate with the same names, even if the old one has expired. Without --node, the \
 command asks the cluster for its members, and skips removed nodes; without a response, it relies on the directory. If \
-it is interrupted, repeat it.
+it is interrupted, repeat it. For a cluster in Kubernetes, it rewrites each region's secrets.yaml, and prints the \
+commands that apply them.
 
 Examples:
   synod certs renew --dir shop
@@ -68,6 +70,7 @@ pub(super) fn run(args: RenewArgs) -> Result<()> {
         days: args.days,
         extends_ca: args.ca,
     })?;
+    directory.update_secrets()?;
     warnings.extend(directory.ca().expiry_warning(args.days));
     if args.ca {
         let needed_by = if renewed.is_empty() {
@@ -105,12 +108,21 @@ pub(super) fn run(args: RenewArgs) -> Result<()> {
             names.join(", ")
         );
     }
-    text += "Copy each node's certificate, key and ca.pem to its machine. A running node loads them within seconds.\n";
+    let commands = upgrade_commands(&directory);
+    if commands.is_empty() {
+        text +=
+            "Copy each node's certificate, key and ca.pem to its machine. A running node loads them within seconds.";
+    } else {
+        text += "The certificates of their client ports and admin ports were renewed too.\n";
+        text += &describe_upgrade(&commands);
+    }
     let (dir, flags) = (args.dir.to_string_lossy(), args.membership.nodes.format_flags());
-    text += &format!("To check that: synod certs status --dir {}{flags}", quote(&dir));
+    text += &format!("\nTo check that: synod certs status --dir {}{flags}", quote(&dir));
     print_result_with_advice(
         text + &format_warnings(&warnings),
-        json!({ "nodes": nodes, "days": args.days, "removed": removed, "warnings": warnings }),
+        json!({
+            "nodes": nodes, "days": args.days, "removed": removed, "upgrade_commands": commands, "warnings": warnings,
+        }),
     );
     Ok(())
 }

@@ -12,6 +12,7 @@ use super::abbreviate;
 use super::loaded::{ClusterReport, OUTDATED};
 use super::readiness::RotationKeys;
 use crate::advice::quote;
+use crate::init::helm::{describe_upgrade, upgrade_commands};
 use crate::init::membership::DirectoryEndpoints;
 use crate::output::{format_warnings, print_result_with_advice};
 
@@ -23,7 +24,8 @@ Run the command four times, and copy the changed files to the nodes in between:
   3. The nodes no longer trust the old CA.
   4. The command confirms that, and ends the rotation.
 It refuses a step until every member has loaded the previous one. If it is interrupted, repeat it. A fifth \
-run begins another rotation; `synod certs status` shows the present step.
+run begins another rotation; `synod certs status` shows the present step. For a cluster in Kubernetes, it prints the \
+commands that forward the admin ports, and those that apply each step.
 
 Examples:
   synod certs rotate-ca --dir shop
@@ -46,6 +48,7 @@ pub(super) struct RotateArgs {
 
 pub(super) fn run(args: &RotateArgs) -> Result<()> {
     let mut directory = ClusterDirectory::open(&args.dir)?;
+    args.nodes.check_given(&directory, "rotate-ca")?;
     let report = ClusterReport::fetch(&args.nodes, Some(&mut directory))?;
     if let Some(reason) = report.find_distrust(&directory, |node, name| args.is_skipped(node, name)) {
         bail!("nothing is changed, because {reason}");
@@ -63,7 +66,7 @@ pub(super) fn run(args: &RotateArgs) -> Result<()> {
         args.print_step(&directory, &rotation, &changed, &[warning]);
         return Ok(());
     }
-    let warnings = args.check_nodes(&rotation, &report)?;
+    let warnings = args.check_nodes(&directory, &rotation, &report)?;
     let next = match rotation.step {
         RotationStep::TrustBoth => RotationStep::Reissue,
         RotationStep::Reissue => RotationStep::RemoveOld,
@@ -112,7 +115,12 @@ impl RotateArgs {
     }
 
     /// Fails unless every node has completed the present step, or is skipped. Returns warnings about the skipped ones.
-    fn check_nodes(&self, rotation: &Rotation, report: &ClusterReport) -> Result<Vec<String>> {
+    fn check_nodes(
+        &self,
+        directory: &ClusterDirectory,
+        rotation: &Rotation,
+        report: &ClusterReport,
+    ) -> Result<Vec<String>> {
         let (keys, step) = (RotationKeys::of(rotation), rotation.step);
         let (mut obstacles, mut warnings) = (Vec::new(), Vec::new());
         let mut add = |is_skipped: bool, text: String, flag: &str| {
@@ -162,12 +170,18 @@ impl RotateArgs {
         if report.nodes.values().any(|one| one.loaded.is_err()) {
             obstacles.extend(report.failures.iter().map(|failure| format!("  {failure}")));
         }
+        let remedy = match &upgrade_commands(directory)[..] {
+            [] => format!(
+                "If a node lacks its files, copy its ca.pem, node.pem and node.key from {} to its machine. Repeat the \
+                 command after a few seconds",
+                self.dir.display()
+            ),
+            commands => format!("{}\nThen repeat the command", describe_upgrade(commands)),
+        };
         bail!(
-            "step {} of the rotation is not complete, so nothing is changed:\n{}\nIf a node lacks its files, copy its \
-             ca.pem, node.pem and node.key from {} to its machine. Repeat the command after a few seconds: {}",
+            "step {} of the rotation is not complete, so nothing is changed:\n{}\n{remedy}: {}",
             step as u8,
             obstacles.join("\n"),
-            self.dir.display(),
             self.same_command()
         )
     }
@@ -211,14 +225,21 @@ impl RotateArgs {
         let changed = Vec::from_iter(changed.iter().map(|path| path.to_string_lossy()));
         let next = next_command(&self.dir, &self.nodes);
         let key_id = rotation.new.key_id();
+        let commands = upgrade_commands(directory);
+        let delivery = if commands.is_empty() {
+            format!("Copy each node's {files} to its machine.")
+        } else {
+            describe_upgrade(&commands)
+        };
         let text = format!(
             "Step {number} of 3: {done}. The new CA has the key {}. Wrote:\n  {}\n\
-             Copy each node's {files} to its machine.\n{clients}\nThen run the command again: {next}",
+             {delivery}\n{clients}\nThen run the command again: {next}",
             abbreviate(&key_id),
             changed.join("\n  ")
         );
         let json = json!({
-            "step": number, "complete": false, "key_id": key_id, "files": changed, "next": next, "warnings": warnings,
+            "step": number, "complete": false, "key_id": key_id, "files": changed, "next": next,
+            "upgrade_commands": commands, "warnings": warnings,
         });
         print_result_with_advice(text + &format_warnings(warnings), json);
     }

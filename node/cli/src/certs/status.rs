@@ -38,6 +38,9 @@ pub(super) struct StatusArgs {
 
 pub(super) fn run(args: &StatusArgs) -> Result<()> {
     let mut directory = args.dir.as_deref().map(ClusterDirectory::open).transpose()?;
+    if let Some(directory) = &directory {
+        args.nodes.check_given(directory, "status")?;
+    }
     let report = ClusterReport::fetch(&args.nodes, directory.as_mut())?;
     let (mut table, mut nodes, mut notes) = (Builder::default(), Vec::new(), Vec::new());
     table.push_record(["node", "use", "name", "key", "issuer", "expires"]);

@@ -2,21 +2,59 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::process::ExitCode;
 
-use anyhow::{Context, Result, ensure};
-use layout::{AddedNode, ClusterDirectory, NODE_DAYS, NewNode, Ports, SETTINGS_FILE};
+use anyhow::{Context, Result, anyhow, ensure};
+use layout::{AddedNode, ClusterDirectory, NODE_DAYS, NewNode, Ports, SCRAPE_CONFIG_FILE, SETTINGS_FILE};
 use serde_json::json;
 use settings::{Settings, SettingsErrors, SettingsLayers};
 
-use super::Arguments;
-use super::node_spec::{NodeSpec, position_on_machine};
+use super::node_spec::{Addition, NodeSpec, position_on_machine};
 use super::report::{NodeReport, quote};
-use crate::output::{format_warnings, print_result};
+use super::{Arguments, add_pod};
+use crate::output::{exit_code, fail, format_warnings, invalid_usage, print_result};
 use crate::quorum::{learners, region_names};
 
-pub(super) fn run(arguments: &Arguments) -> Result<()> {
-    let mut directory = ClusterDirectory::open(arguments.directory())?;
-    let (cluster, specs) = (directory.ca().cluster().to_owned(), &arguments.add_node);
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    let mut directory = match open(arguments) {
+        Ok(directory) => directory,
+        Err(error) => return fail("init", error),
+    };
+    let (mut specs, mut regions) = (Vec::new(), Vec::new());
+    for addition in &arguments.add_node {
+        match addition {
+            Addition::Machine(spec) => specs.push(spec.clone()),
+            Addition::Pod(region) => regions.push(region.as_str()),
+        }
+    }
+    let mismatch = match directory.installation() {
+        None if regions.is_empty() => return exit_code("init", add_machines(arguments, directory, &specs)),
+        Some(_) if specs.is_empty() && arguments.base_port.is_none() => {
+            return exit_code("init", add_pod::run(&mut directory, &regions));
+        }
+        None => "on machines: expected HOST,REGION or HOST,REGION,ZONE, such as --add-node 10.1.0.1,us-east-1",
+        Some(_) => "in Kubernetes, which chooses hosts and ports: give only the region, such as --add-node us-east-1",
+    };
+    invalid_usage(
+        "init",
+        anyhow!("the cluster in {} runs {mismatch}", directory.root().display()),
+    )
+}
+
+/// Returns a warning if the scrape configuration was not updated. The nodes have been added by then.
+pub(super) fn update_scrape_config(directory: &ClusterDirectory) -> Option<String> {
+    match directory.update_scrape_config() {
+        Ok(Some(_)) => None,
+        Ok(None) => Some(format!(
+            "{SCRAPE_CONFIG_FILE} is your own, so add the new nodes to it yourself"
+        )),
+        Err(error) => Some(format!("{SCRAPE_CONFIG_FILE} lacks the new nodes: {error}")),
+    }
+}
+
+fn open(arguments: &Arguments) -> Result<ClusterDirectory> {
+    let directory = ClusterDirectory::open(arguments.directory())?;
+    let cluster = directory.ca().cluster();
     // Without --dir, the argument is the path too, which may end in a slash or have been renamed.
     ensure!(
         arguments.dir.is_none() || cluster == arguments.cluster,
@@ -24,6 +62,11 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
         arguments.directory().display(),
         arguments.cluster
     );
+    Ok(directory)
+}
+
+fn add_machines(arguments: &Arguments, mut directory: ClusterDirectory, specs: &[NodeSpec]) -> Result<()> {
+    let cluster = directory.ca().cluster().to_owned();
     let new = (0..specs.len()).map(|index| describe_node(specs, index, arguments.base_port));
     let new = new.collect::<Result<Vec<_>>>()?;
     let unverified = arguments.membership.update(&mut directory)?;
@@ -44,6 +87,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
     let regions = regions.iter().map(String::as_str).filter(is_affected);
     warnings.extend(region_names::warnings(regions.chain(new_regions)));
     warnings.extend(directory.ca().expiry_warning(NODE_DAYS));
+    warnings.extend(update_scrape_config(&directory));
     let mut seen = BTreeSet::new();
     warnings.retain(|warning| seen.insert(warning.clone()));
 

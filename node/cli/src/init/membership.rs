@@ -13,6 +13,7 @@ use quorum::Configuration;
 use settings::parse_duration;
 use status::NodeStatus;
 
+use super::helm::port_forwards;
 use crate::advice::quote;
 
 /// How a command finds out which nodes of the directory are members.
@@ -61,6 +62,22 @@ impl MembershipOptions {
 }
 
 impl DirectoryEndpoints {
+    /// Fails, with the commands that provide them, if `synod certs SUBCOMMAND` has no endpoints for a cluster in
+    /// Kubernetes. The names of its pods usually do not resolve outside.
+    pub(crate) fn check_given(&self, directory: &ClusterDirectory, subcommand: &str) -> Result<()> {
+        if directory.installation().is_none() || self.endpoints.iter().any(|endpoint| !endpoint.is_empty()) {
+            return Ok(());
+        }
+        let (commands, endpoints) = port_forwards(directory)?;
+        Err(anyhow!(
+            "the command asks every pod what it has loaded, so forward their admin ports first:\n  {}\n\
+             Then run:\n  synod certs {subcommand} --dir {} --endpoints {}",
+            commands.join("\n  "),
+            quote(&directory.root().to_string_lossy()),
+            endpoints.join(",")
+        ))
+    }
+
     /// Returns the given endpoints and TLS options as flags to append to a command.
     pub(crate) fn format_flags(&self) -> String {
         let (trust, endpoints) = (&self.trust, self.endpoints.join(","));

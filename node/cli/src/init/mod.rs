@@ -1,14 +1,24 @@
-//! `synod init`: writes a directory for each node of a new cluster.
+//! `synod init`: writes a directory for each node of a new cluster, or for each region in Kubernetes.
 //!
-//! * [`add_node`]: more nodes for an existing cluster
+//! * [`add_node`], [`add_pod`]: more nodes for an existing cluster, on machines and in Kubernetes
+//! * [`helm`]: the commands that install and upgrade the chart
+//! * [`kubernetes`]: the flags and the plan of `--kubernetes`
 //! * [`membership`]: the present members of that cluster
-//! * [`node_spec`]: the value of `--node`
-//! * [`report`]: what the cluster survives, and how to start it
+//! * [`node_spec`]: the values of `--node` and `--add-node`
+//! * [`report`], [`kubernetes_report`]: what the cluster survives, and how to start it
+//! * [`system`]: the initial quorum system
 
 mod add_node;
+mod add_pod;
+pub(crate) mod helm;
+mod kubernetes;
+mod kubernetes_report;
+#[cfg(test)]
+mod kubernetes_tests;
 pub(crate) mod membership;
 mod node_spec;
 mod report;
+mod system;
 #[cfg(test)]
 mod tests;
 
@@ -21,20 +31,23 @@ use clap::Args;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use layout::{ClusterLayout, NodeLayout, Ports, REMOTE_RELUCTANCE};
 use quorum::NodeId;
-use quorum::goal::{SurvivalGoal, Survive};
-use quorum::latency::RoundTrips;
+use quorum::goal::Survive;
 use time::OffsetDateTime;
 
 use crate::output::{exit_code, invalid_usage, print_result};
+use kubernetes::{KubernetesOptions, KubernetesPlan};
+use kubernetes_report::KubernetesReport;
 use membership::MembershipOptions;
-use node_spec::{NodeSpec, position_on_machine};
+use node_spec::{Addition, NodeSpec, position_on_machine};
 use report::InitReport;
+use system::{derive_system, parse_system};
 
 /// Writes the certificates and settings of a new cluster, or of more nodes
 ///
-/// Each node gets a directory with its certificate, its settings and the admin token. The CA's key is kept apart. The
-/// command prints what the cluster will survive and how to start each node. It overwrites no node's files.
-/// Only --add-node contacts the cluster, to ask for its members; without a response, it relies on the directory.
+/// Each node gets a directory with its certificate, its settings and the admin token; with --kubernetes, each region
+/// gets the Helm chart's values and secrets. The CA's key is kept apart, and prometheus.yaml scrapes all nodes. The
+/// command prints what the cluster will survive and how to start it. It overwrites no node's files. Only --add-node
+/// contacts a cluster on machines, to ask for its members; without a response, it relies on the directory.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -43,27 +56,36 @@ Examples:
   synod init shop --survive zone --node db1,eu-west-1,a --node db2,eu-west-1,b --node db3,eu-west-1,c
   synod init shop --home dc1 --node a1,dc1 --node a2,dc1 --node b1,dc2 --node b2,dc2
   synod init test --base-port 23790 --node localhost,us --node localhost,eu --node localhost,ap
+  synod init shop --kubernetes --image registry.example.com/synod --network mcs --region us=3 --region eu=3 --region ap=3
+  synod init shop --add-node us --add-node eu --add-node ap
 
 Exit codes: 0 success; 1 the directory is not empty or cannot be written, or the node cannot be added; 2 invalid usage.")]
 pub(super) struct Arguments {
     /// The name of the cluster
     cluster: String,
     /// A node: the host name or IP address at which the others reach it, its region, and its zone; repeat for each node
-    #[arg(long = "node", value_name = "HOST,REGION[,ZONE]", required_unless_present = "add_node", value_parser = NodeSpec::parse)]
+    #[arg(long = "node", value_name = "HOST,REGION[,ZONE]", value_parser = NodeSpec::parse)]
+    #[arg(required_unless_present_any = ["add_node", "kubernetes", "regions"])]
     nodes: Vec<NodeSpec>,
     /// Enables TLS on the client port and the admin port, and advertises https URLs
     #[arg(long)]
     tls: bool,
     /// Serves each keyspace as NAME.DOMAIN, and adds *.DOMAIN to the certificates. With --tls, each keyspace can get
-    /// its own client CA without a restart
+    /// its own client CA without a restart. With --kubernetes, it is instead the domain of the peer addresses, which
+    /// lb-per-pod and host-network need
     #[arg(long, value_name = "DOMAIN", value_parser = parse_domain)]
     domain: Option<String>,
     /// Adds a node to the directory of an existing cluster, with the settings of its members; repeat for each node. It
-    /// joins when it starts
-    #[arg(long, value_name = "HOST,REGION[,ZONE]", value_parser = NodeSpec::parse)]
-    #[arg(conflicts_with_all = ["nodes", "tls", "domain", "survive", "home", "ipv6"])]
-    add_node: Vec<NodeSpec>,
-    /// Derives a quorum system that survives the loss of any one zone, or of any one region [default: majority quorums]
+    /// joins when it starts. For a cluster in Kubernetes, give only the REGION
+    #[arg(long, value_name = "HOST,REGION[,ZONE]", value_parser = Addition::parse)]
+    #[arg(conflicts_with_all = ["nodes", "tls", "domain", "system", "survive", "home", "ipv6"])]
+    add_node: Vec<Addition>,
+    /// The initial quorum system, as any expression [default: majority quorums; with --kubernetes and three or more
+    /// regions, one that survives a region]
+    #[arg(long, value_name = "SYSTEM", conflicts_with = "survive")]
+    system: Option<String>,
+    /// Sets the goal to survive the loss of any one zone, or of any one region, from which the cluster derives its
+    /// quorum system
     #[arg(long, value_name = "DOMAIN")]
     #[arg(value_parser = PossibleValuesParser::new(["zone", "region"]).try_map(|text| text.parse::<Survive>()))]
     survive: Option<Survive>,
@@ -81,6 +103,8 @@ pub(super) struct Arguments {
     #[arg(long)]
     ipv6: bool,
     #[command(flatten)]
+    kubernetes: KubernetesOptions,
+    #[command(flatten)]
     membership: MembershipOptions,
 }
 
@@ -91,8 +115,17 @@ fn parse_domain(text: &str) -> Result<String, &'static str> {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    if arguments.kubernetes.kubernetes {
+        return match KubernetesPlan::new(arguments) {
+            Ok(plan) => exit_code("init", write_for_kubernetes(arguments, &plan)),
+            Err(error) => invalid_usage("init", error),
+        };
+    }
+    if let Err(error) = arguments.kubernetes.check_unused() {
+        return invalid_usage("init", error);
+    }
     if !arguments.add_node.is_empty() {
-        return exit_code("init", add_node::run(arguments));
+        return add_node::run(arguments);
     }
     match arguments.plan() {
         Ok(layout) => exit_code("init", write(arguments, &layout)),
@@ -103,6 +136,14 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 fn write(arguments: &Arguments, layout: &ClusterLayout) -> Result<()> {
     let report = InitReport::new(arguments, layout, OffsetDateTime::now_utc())?;
     layout.write_directories(arguments.directory())?;
+    print_result(&report, &report);
+    Ok(())
+}
+
+fn write_for_kubernetes(arguments: &Arguments, plan: &KubernetesPlan) -> Result<()> {
+    let report = KubernetesReport::new(arguments, plan, OffsetDateTime::now_utc())?;
+    plan.installation
+        .write(&plan.cluster, &plan.values, arguments.directory())?;
     print_result(&report, &report);
     Ok(())
 }
@@ -139,14 +180,10 @@ impl Arguments {
         let nodes = (0..self.nodes.len()).map(|index| self.plan_node(index));
         let mut layout = ClusterLayout::new(&self.cluster, nodes.collect::<Result<_>>()?);
         let majority = layout.validate()?;
-        if let Some(survive) = self.survive {
-            let goal = SurvivalGoal {
-                survive,
-                home: self.home().map(str::to_owned),
-                adapt: false,
-            };
-            let system = goal.derive(majority.members(), &[], Some(majority.spec()), &RoundTrips::default())?;
-            layout.system = system.to_string();
+        if let Some(text) = &self.system {
+            layout.system = parse_system(&layout, text)?;
+        } else if let Some((survive, home)) = self.survive.zip(self.home()) {
+            layout.system = derive_system(&majority, survive, home)?;
         }
         Ok(layout)
     }
@@ -182,6 +219,14 @@ impl Arguments {
                 reluctance,
                 "The nodes with the lowest value are preferred as leader.",
             );
+        }
+        if let Some((survive, home)) = self.survive.zip(self.home()) {
+            node.set(
+                "initial_goal.survive",
+                survive.to_string(),
+                "The survival goal that the new cluster sets once. `synod keyspace goal` changes it later.",
+            );
+            node.set("initial_goal.home", home, "The region whose writes are fastest.");
         }
         Ok(node)
     }

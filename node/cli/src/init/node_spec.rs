@@ -1,4 +1,4 @@
-//! The value of `synod init --node`.
+//! The values of `synod init --node` and `--add-node`.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -14,6 +14,27 @@ pub(super) struct NodeSpec {
     pub(super) host: String,
     pub(super) region: String,
     pub(super) zone: String,
+}
+
+/// Where an added node runs.
+#[derive(Clone, Debug)]
+pub(super) enum Addition {
+    Machine(NodeSpec),
+    /// In this region's Kubernetes cluster.
+    Pod(String),
+}
+
+impl Addition {
+    pub(super) fn parse(text: &str) -> Result<Addition> {
+        if text.contains(',') {
+            return NodeSpec::parse(text).map(Addition::Machine);
+        }
+        ensure!(
+            check_label("region", text).is_ok() && !text.contains('.'),
+            "expected HOST,REGION or HOST,REGION,ZONE, such as 10.1.0.1,us-east-1; in Kubernetes, only the REGION"
+        );
+        Ok(Addition::Pod(text.to_owned()))
+    }
 }
 
 impl NodeSpec {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use layout::certs::CertificateFiles;
-use layout::{CA_DIR, ClusterLayout, NodeLayout, SETTINGS_FILE, TOKEN_FILE};
+use layout::{CA_DIR, ClusterLayout, NodeLayout, SCRAPE_CONFIG_FILE, SETTINGS_FILE, TOKEN_FILE};
 use quorum::goal::Survive;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Phase};
@@ -20,21 +20,26 @@ use crate::quorum::region_names;
 /// How long the printed commands may bootstrap the cluster. They stay valid for restarts and lost disks.
 const BOOTSTRAP_WINDOW: Duration = Duration::hours(4);
 
+pub(super) const TWO_REGIONS: &str =
+    "With two regions, failover needs `synod recover`, or a third site (docs/operating/two-datacentres.md).";
+
 #[derive(Debug, Serialize)]
 pub(super) struct InitReport {
     cluster: String,
     system: String,
+    survive: Option<Survive>,
     survives: Tolerance,
     warnings: Vec<String>,
     tls: bool,
     ca_file: PathBuf,
     ca_key_file: PathBuf,
     token_file: PathBuf,
+    prometheus_file: PathBuf,
     bootstrap_until: String,
     nodes: Vec<NodeReport>,
     /// The endpoints for the clients in each region.
     client_endpoints: BTreeMap<String, Vec<String>>,
-    /// The command that makes the running cluster maintain the goal.
+    /// The command that has the effect of the setting `initial_goal`.
     goal_command: Option<String>,
     /// Whether all nodes run on this machine.
     #[serde(skip)]
@@ -43,7 +48,7 @@ pub(super) struct InitReport {
 
 /// How many arbitrary failure domains may be lost while commits and elections continue.
 #[derive(Debug, Serialize)]
-struct Tolerance {
+pub(super) struct Tolerance {
     nodes: u32,
     zones: u32,
     regions: u32,
@@ -123,6 +128,8 @@ impl InitReport {
             ca_file: ca.certificate,
             ca_key_file: ca.key,
             token_file: root.join(TOKEN_FILE),
+            prometheus_file: root.join(SCRAPE_CONFIG_FILE),
+            survive: arguments.survive,
             nodes: nodes.collect(),
             client_endpoints,
             bootstrap_until,
@@ -139,12 +146,15 @@ impl fmt::Display for InitReport {
             "Wrote the cluster {}, with the quorum system {}.",
             self.cluster, self.system
         )?;
-        writeln!(f, "{}", self.survives)?;
-        if self.client_endpoints.len() == 2 {
+        if let Some(survive) = self.survive {
             writeln!(
                 f,
-                "With two regions, failover needs `synod recover`, or a third site (docs/operating/two-datacentres.md)."
+                "It keeps the goal to survive a {survive}, and derives the system again when the members change."
             )?;
+        }
+        writeln!(f, "{}", self.survives)?;
+        if self.client_endpoints.len() == 2 {
+            writeln!(f, "{TWO_REGIONS}")?;
         }
         writeln!(
             f,
@@ -223,18 +233,12 @@ impl InitReport {
                 write!(f, "\n  etcdctl --endpoints {} {command}", quote(&first.client_endpoint))?;
             }
         }
-        if let Some(command) = &self.goal_command {
-            write!(
-                f,
-                "\n\nTo have the quorum system derived again whenever the members or the home change:\n  {command}"
-            )?;
-        }
-        Ok(())
+        write!(f, "\n\n{}", describe_monitoring(&self.prometheus_file))
     }
 }
 
 impl Tolerance {
-    fn of(configuration: &Configuration) -> Result<Tolerance> {
+    pub(super) fn of(configuration: &Configuration) -> Result<Tolerance> {
         let count = |domain| -> Result<u32> {
             let [elect, commit] = Phase::BOTH.map(|phase| configuration.tolerance(phase, domain));
             Ok(elect?.survives.min(commit?.survives))
@@ -297,6 +301,14 @@ fn list_warnings(arguments: &Arguments, configuration: &Configuration, is_local:
         );
     }
     warnings
+}
+
+/// Returns how to start Prometheus with the generated configuration.
+pub(super) fn describe_monitoring(file: &Path) -> String {
+    format!(
+        "{} lets one Prometheus scrape all nodes. Copy dashboards/rules into its directory for the dashboards and alerts.",
+        file.display()
+    )
 }
 
 /// Returns a path or other text as one word of a shell command.

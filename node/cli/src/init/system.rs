@@ -1,0 +1,37 @@
+//! The initial quorum system: the value of `--system`, or the one that `--survive` derives.
+
+use anyhow::Result;
+use layout::ClusterLayout;
+use quorum::Configuration;
+use quorum::goal::{SurvivalGoal, Survive};
+use quorum::latency::RoundTrips;
+
+use crate::quorum::target::with_system;
+
+/// Checks `--system` against the members of a cluster with majority quorums, and returns it for a settings file.
+pub(super) fn parse_system(cluster: &ClusterLayout, text: &str) -> Result<String> {
+    let majority = cluster.validate()?;
+    let checked = with_system(&majority, majority.members().to_vec(), text)?;
+    let mut as_written = cluster.clone();
+    as_written.system = Vec::from_iter(text.split_whitespace()).join(" ");
+    // Settings files need the full text of a short form such as `grid`.
+    Ok(match as_written.validate() {
+        Ok(configuration) if configuration.spec() == checked.spec() => as_written.system,
+        _ => checked.spec().to_string(),
+    })
+}
+
+/// Returns the system that the leader would derive for these members. That is the present one, if none is better.
+pub(super) fn derive_system(present: &Configuration, survive: Survive, home: &str) -> Result<String> {
+    let goal = survival_goal(survive, home);
+    let system = goal.derive(present.members(), &[], Some(present.spec()), &RoundTrips::default())?;
+    Ok(system.to_string())
+}
+
+pub(super) fn survival_goal(survive: Survive, home: &str) -> SurvivalGoal {
+    SurvivalGoal {
+        survive,
+        home: Some(home.to_owned()),
+        adapt: false,
+    }
+}

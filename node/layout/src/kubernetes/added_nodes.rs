@@ -1,0 +1,76 @@
+//! Reads and edits the value `addedNodes` in the text of a values file. An edit keeps every other line.
+
+use std::ops::Range;
+
+use quorum::NodeId;
+
+/// The name of the value, and its name in release 0.2.0.
+const KEYS: [&str; 2] = ["addedNodes:", "joined:"];
+
+/// The value in one file.
+pub(super) struct AddedNodes<'a> {
+    /// The nodes, in the order of their pods.
+    pub(super) nodes: Vec<NodeId>,
+    lines: Vec<&'a str>,
+    /// The lines of the value. The range is empty if the file lacks it.
+    range: Range<usize>,
+}
+
+impl<'a> AddedNodes<'a> {
+    /// Returns `None` unless the file is a block mapping, in which the value is absent or a list of numbers.
+    pub(super) fn parse(text: &'a str) -> Option<AddedNodes<'a>> {
+        let lines = Vec::from_iter(text.lines());
+        let content = |line: &'a str| line.split('#').next().unwrap_or_default().trim_end();
+        if !lines.iter().any(|line| line.starts_with("region:")) {
+            return None;
+        }
+        let value_of = |line: &'a str| KEYS.iter().find_map(|key| line.strip_prefix(key));
+        let mentions = lines.iter().enumerate().filter(|(_, line)| {
+            let unquoted = line.replace(['"', '\'', ' '], "");
+            !line.starts_with(' ') && KEYS.iter().any(|key| unquoted.starts_with(key))
+        });
+        let start = match Vec::from_iter(mentions)[..] {
+            [] => {
+                let (nodes, range) = (Vec::new(), lines.len()..lines.len());
+                return Some(AddedNodes { nodes, lines, range });
+            }
+            [(start, _)] => start,
+            _ => return None,
+        };
+
+        let (mut value, mut end) = (content(value_of(lines[start])?).to_owned(), start + 1);
+        for (index, line) in lines.iter().enumerate().skip(end) {
+            let line = content(line);
+            if line.starts_with([' ', '-', ']']) {
+                (value, end) = (format!("{value} {line}"), index + 1);
+            } else if !line.is_empty() {
+                break;
+            }
+        }
+        let value = value.trim();
+        let items = match value.strip_prefix('[') {
+            Some(list) => list.strip_suffix(']')?.split(','),
+            None if matches!(value, "" | "null" | "~") => "".split(','),
+            None => value.strip_prefix('-')?.split('-'),
+        };
+        let numbers = items.map(str::trim).filter(|item| !item.is_empty());
+        Some(AddedNodes {
+            nodes: numbers
+                .map(|item| item.parse().ok().map(NodeId))
+                .collect::<Option<_>>()?,
+            lines,
+            range: start..end,
+        })
+    }
+
+    /// Returns the text of the file with the present `nodes`. Comments within the value move above it.
+    pub(super) fn format(&self) -> String {
+        let numbers = Vec::from_iter(self.nodes.iter().map(ToString::to_string));
+        let value = format!("addedNodes: [{}]", numbers.join(", "));
+        let replaced = self.lines[self.range.clone()].iter();
+        let comments = replaced.filter_map(|line| Some(&line[line.find('#')?..]));
+        let mut lines = self.lines.clone();
+        lines.splice(self.range.clone(), comments.chain([value.as_str()]));
+        lines.join("\n") + "\n"
+    }
+}

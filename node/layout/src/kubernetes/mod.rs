@@ -1,0 +1,194 @@
+//! A cluster that the Helm chart installs, with one release in the Kubernetes cluster of each region.
+//!
+//! The certificates are beside the CA, where renewals and rotations find them. Each region's `secrets.yaml` is generated
+//! from them. Its `values.yaml` belongs to the user once it is written: only `addedNodes` is read and changed later.
+//!
+//! * `added_nodes`: reads and edits that value
+//! * `directory`: adds pods to an existing directory, and keeps its secrets current
+//! * `values`: writes the directory of a new cluster
+
+mod added_nodes;
+mod directory;
+mod values;
+
+use std::fmt;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use quorum::NodeId;
+use serde::{Deserialize, Serialize};
+pub use values::ChartValues;
+
+use crate::{ClusterLayout, NodeLayout, Ports};
+
+/// The name of the file with a region's chart values.
+pub const VALUES_FILE: &str = "values.yaml";
+/// The name of the file with a region's keys and the admin token.
+pub const SECRETS_FILE: &str = "secrets.yaml";
+
+/// How the pods of different Kubernetes clusters reach each other.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Network {
+    /// The Multi-Cluster Services API.
+    Mcs,
+    /// The multi-cluster Services of GKE.
+    McsGke,
+    /// A UDP load balancer for each pod.
+    LbPerPod,
+    /// The addresses of dedicated machines.
+    HostNetwork,
+}
+
+impl Network {
+    /// All networks.
+    pub const ALL: [Network; 4] = [Network::Mcs, Network::McsGke, Network::LbPerPod, Network::HostNetwork];
+
+    /// Returns the name in the chart's value `network`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Network::Mcs => "mcs",
+            Network::McsGke => "mcs-gke",
+            Network::LbPerPod => "lb-per-pod",
+            Network::HostNetwork => "host-network",
+        }
+    }
+
+    /// Returns whether the peer addresses are names in the user's own domain.
+    #[must_use]
+    pub fn needs_domain(self) -> bool {
+        matches!(self, Network::LbPerPod | Network::HostNetwork)
+    }
+}
+
+impl fmt::Display for Network {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// The part of the cluster that runs in one Kubernetes cluster.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Region {
+    /// The name of the region, and of its kubeconfig context.
+    pub name: String,
+    /// The number of initial members.
+    pub nodes: usize,
+    /// The location of its membership in a GKE fleet, if that differs from its name.
+    pub location: Option<String>,
+}
+
+impl Region {
+    fn location(&self) -> &str {
+        self.location.as_ref().unwrap_or(&self.name)
+    }
+}
+
+/// The pod of one node.
+#[derive(Clone, Debug)]
+pub struct Pod {
+    /// The node.
+    pub node: NodeId,
+    /// The region.
+    pub region: String,
+    /// The index in the StatefulSet.
+    pub index: usize,
+    /// The host of its peer address.
+    pub host: String,
+}
+
+impl Pod {
+    /// Returns the name of the member.
+    #[must_use]
+    pub fn member_name(&self) -> String {
+        format!("{}-{}", self.region, self.index)
+    }
+}
+
+/// What decides the names and addresses of the pods, and the commands that reach them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Installation {
+    /// The namespace in each Kubernetes cluster.
+    pub namespace: String,
+    /// The chart, as Helm's argument.
+    pub chart: String,
+    /// `None` within one Kubernetes cluster.
+    pub network: Option<Network>,
+    /// The domain of the peer addresses, if the network needs one.
+    pub domain: Option<String>,
+    /// The regions, in the order of leader preference.
+    pub regions: Vec<Region>,
+}
+
+impl Installation {
+    /// Returns the initial members, with majority quorums. As in the chart, the zone of each is its region.
+    #[must_use]
+    pub fn cluster(&self, name: &str) -> ClusterLayout {
+        let node = |pod: Pod| {
+            let listen = Ports::DEFAULT.on(Ipv4Addr::UNSPECIFIED.into());
+            let mut node = NodeLayout::new(pod.node, &pod.region, &pod.host, listen);
+            node.member.name = pod.member_name();
+            node
+        };
+        ClusterLayout::new(name, self.initial_pods().into_iter().map(node).collect())
+    }
+
+    /// Returns the pods of the initial members, which are numbered in the order of the regions.
+    #[must_use]
+    pub fn initial_pods(&self) -> Vec<Pod> {
+        let regions = self.regions.iter();
+        let places = regions.flat_map(|region| (0..region.nodes).map(move |index| (region, index)));
+        let numbered = places.zip(1..);
+        Vec::from_iter(numbered.map(|((region, index), number)| self.pod(region, index, NodeId(number))))
+    }
+
+    /// Returns the name of the Service that clients use.
+    #[must_use]
+    pub fn service_host(&self) -> String {
+        format!("synod.{}.svc", self.namespace)
+    }
+
+    fn pod(&self, region: &Region, index: usize, node: NodeId) -> Pod {
+        Pod {
+            node,
+            region: region.name.clone(),
+            index,
+            host: format!("synod-{index}.{}", self.peer_domain(region)),
+        }
+    }
+
+    /// Returns what follows the pod's name in the peer addresses of a region.
+    fn peer_domain(&self, region: &Region) -> String {
+        let (name, service) = (&region.name, format!("synod-peers.{}.svc", self.namespace));
+        match self.network {
+            None => service,
+            Some(Network::Mcs) => format!("{name}.{service}.clusterset.local"),
+            Some(Network::McsGke) => format!("{name}.{}.{service}.clusterset.local", region.location()),
+            Some(Network::LbPerPod | Network::HostNetwork) => {
+                format!("{name}.{}", self.domain.as_deref().unwrap_or_default())
+            }
+        }
+    }
+
+    /// Returns the names under which clients, Jobs, Prometheus, other nodes and commands in a pod reach a region's ports.
+    fn server_hosts(&self, region: &Region) -> Vec<String> {
+        let (service, pods) = (self.service_host(), format!("*.synod-peers.{}.svc", self.namespace));
+        let mut hosts = vec![
+            format!("{service}.cluster.local"),
+            service,
+            format!("synod.{}", self.namespace),
+            format!("{pods}.cluster.local"),
+            pods,
+        ];
+        hosts.extend(self.network.map(|_| format!("*.{}", self.peer_domain(region))));
+        hosts.extend(["synod", "localhost", "127.0.0.1", "::1"].map(str::to_owned));
+        hosts
+    }
+}
+
+/// Returns the path of a region's file in the cluster's directory.
+#[must_use]
+pub fn region_file(root: &Path, region: &str, name: &str) -> PathBuf {
+    root.join(region).join(name)
+}
