@@ -143,6 +143,11 @@ impl LeaderState {
             .map(|(slot, proposal)| (slot, proposal.proposed))
     }
 
+    /// Returns how many proposals are not chosen yet.
+    pub(crate) fn unchosen_count(&self) -> usize {
+        self.unchosen
+    }
+
     fn unchosen_proposals(&self) -> impl Iterator<Item = (Slot, &InFlightProposal)> {
         let slots = (self.first.0..).map(Slot);
         slots.zip(&self.in_flight).filter(|(_, proposal)| !proposal.chosen)

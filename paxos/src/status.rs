@@ -150,6 +150,12 @@ impl Replica {
         }
     }
 
+    /// Returns how many slots this node has proposed that are not chosen yet, or 0 if it is not the leader.
+    #[must_use]
+    pub fn slots_in_flight(&self) -> usize {
+        self.role.leading().map_or(0, |leading| leading.unchosen_count())
+    }
+
     /// Returns the newest configuration that this node knows.
     #[must_use]
     pub fn configuration(&self) -> &Configuration {

@@ -49,6 +49,7 @@ mod out_of_service;
 mod outdated_disk;
 mod output;
 mod partial_partitions;
+mod pipelining;
 mod placed_backup;
 mod point_in_time;
 mod quota;

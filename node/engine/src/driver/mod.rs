@@ -341,6 +341,7 @@ impl Driver {
         self.reserve_usage.record_writes(on_reserve);
         if let Some(first) = writes.first() {
             self.step_timer.begin_write(first.id);
+            self.metrics.record_proposals(&writes, self.replica.slots_in_flight());
             self.publisher.comparison.record_writes(&writes, self.alpha());
             self.journal.append(writes)?;
         }

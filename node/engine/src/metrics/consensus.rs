@@ -1,18 +1,23 @@
 //! Metrics for the events of the consensus core.
 
 use parking_lot::Mutex;
+use paxos::effect::{Record, Write};
 use paxos::{Ballot, Event, Time};
-use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
+use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 use status::{NodeStatus, Role};
 
 use super::commits::{CommitRecord, CommitTracker};
 use super::local_reads::LocalReadMetrics;
 use super::{counters, gauge, gauges, geo_histograms, registered};
 
+/// Powers of two, up to beyond the default of `alpha`, which limits the slots in flight.
+const SLOT_BUCKETS: [f64; 11] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0];
+
 /// Counts the core's events. The driver passes them on.
 pub struct ConsensusMetrics {
     phase1: Histogram,
     phase2: Histogram,
+    slots_in_flight: Histogram,
     quorum_wait: prometheus::CounterVec,
     elections: IntCounter,
     hand_offs: IntCounter,
@@ -52,6 +57,10 @@ impl ConsensusMetrics {
             "synod_quorum_wait_seconds_total",
             "Time spent waiting for the vote that completed a quorum, by that vote's region.",
         );
+        let slots = HistogramOpts::new(
+            "synod_slots_in_flight",
+            "Slots that are proposed but not yet chosen, sampled whenever the leader proposes.",
+        );
         let events = counters(
             registry,
             "synod_consensus_events_total",
@@ -64,6 +73,7 @@ impl ConsensusMetrics {
         ConsensusMetrics {
             phase1: phases.with_label_values(&["1"]),
             phase2: phases.with_label_values(&["2"]),
+            slots_in_flight: registered(registry, Histogram::with_opts(slots.buckets(SLOT_BUCKETS.to_vec()))),
             quorum_wait: registered(registry, prometheus::CounterVec::new(wait, &["phase", "last_region"])),
             elections: changes.with_label_values(&["election"]),
             hand_offs: changes.with_label_values(&["handoff"]),
@@ -94,6 +104,14 @@ impl ConsensusMetrics {
     /// Counts an invalid frame from a peer.
     pub fn count_invalid_frame(&self) {
         self.events.with_label_values(&["garbage"]).inc();
+    }
+
+    /// Samples the slots in flight if `writes` contain a leader's votes for its new proposals.
+    pub fn record_proposals(&self, writes: &[Write], slots_in_flight: usize) {
+        let mut records = writes.iter().flat_map(|write| &write.records);
+        if slots_in_flight > 0 && records.any(|record| matches!(record, Record::Voted { .. })) {
+            self.slots_in_flight.observe(slots_in_flight as f64);
+        }
     }
 
     /// Counts one event. `region` returns the region of a node.
