@@ -53,6 +53,23 @@ pub fn awaited(present: &Configuration, target: &Configuration) -> Vec<NodeId> {
     new_voters.filter(is_member).map(|member| member.node).collect()
 }
 
+/// Returns `present` with only the learners that `next` adds, if `next` also promotes members. A promotion waits for as
+/// long as its node is down, and that node's successor must be able to catch up meanwhile.
+///
+/// The voters and the quorum system stay the same, so the assessment need not predict this step.
+fn with_new_learners(present: &Configuration, next: &Configuration) -> Option<Configuration> {
+    let is_added = |member: &&Member| !member.role.votes() && present.member(member.node).is_none();
+    let learners: Vec<Member> = next.members().iter().filter(is_added).cloned().collect();
+    if learners.is_empty() || awaited(present, next).is_empty() {
+        return None;
+    }
+
+    let mut proposal = present.proposal().clone();
+    proposal.members.extend(learners);
+    // This fails if a learner has the name or the address of a member that `next` removes.
+    present.followed_by(proposal).ok()
+}
+
 /// Returns the command that records `present` in the catalogue, if that has only older configurations. New members
 /// start only once they find themselves there.
 pub(crate) fn introduction(row: &Keyspace, present: &Configuration) -> Option<Bytes> {
@@ -91,6 +108,8 @@ pub(crate) struct MemberPlan {
     pub(crate) adoption: Option<Bytes>,
     /// The next change, and the command that the keyspace's log must commit before it (S4, S5).
     pub(crate) change: Option<(Reconfiguration, Bytes)>,
+    /// The part of `change` that adds learners, which is made by itself while `change` is blocked.
+    pub(crate) learners: Option<(Reconfiguration, Bytes)>,
     pub(crate) blocker: Option<Blocker>,
 }
 
@@ -210,7 +229,15 @@ impl MemberPlan {
                 placement: row.placement.as_ref().map(|placement| placement.version),
             },
         };
-        plan.change = Some((reconfiguration, row.follow_command(cluster.epoch())));
+        let command = row.follow_command(cluster.epoch());
+        if let Some(next) = with_new_learners(present, &reconfiguration.next) {
+            let addition = Reconfiguration {
+                next,
+                ..reconfiguration.clone()
+            };
+            plan.learners = Some((addition, command.clone()));
+        }
+        plan.change = Some((reconfiguration, command));
         Ok(plan)
     }
 }

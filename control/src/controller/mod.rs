@@ -10,6 +10,7 @@
 //! | record the members, or that they meet the placement | a proposal to `default`, beside the other tasks (M6) |
 //! | adopt a placement (S5) | proposal |
 //! | change the members (S4, S5) | vote check, proposal, read barrier in `default` (M9), reconfiguration |
+//! | add the new learners, while that change is blocked | as above |
 //! | follow a new goal, home or member | read barrier, vote check, reconfiguration |
 //!
 //! Between two requests, a change is abandoned if the view no longer calls for it, or if the log must adapt.
@@ -61,7 +62,14 @@ enum Task {
     Catalogue,
     Adoption,
     Members,
+    Learners,
     Goal,
+}
+
+impl Task {
+    fn changes_members(self) -> bool {
+        matches!(self, Task::Members | Task::Learners)
+    }
 }
 
 /// What a task has to do in the controller's own log.
@@ -281,7 +289,7 @@ impl LogController {
             }
             (Outcome::Done | Outcome::Voters(_), _) => Ok(()),
             (Outcome::NotReady, change) => Err(lagging_members(view, change.as_ref())),
-            (Outcome::Failed(cause), _) if attempt.procedure.task == Task::Members && reconfigures_next => {
+            (Outcome::Failed(cause), _) if attempt.procedure.task.changes_members() && reconfigures_next => {
                 Err(Blocker::CatalogueUnavailable { cause })
             }
             (Outcome::Failed(cause), _) => Err(Blocker::RequestFailed { cause }),
@@ -381,7 +389,7 @@ impl Attempt {
             None => vec![request],
             // S4, S5: the command is proposed after the present configuration was read. M9: an administrator's
             // change is assessed against the steps towards the current members only.
-            Some(change) if procedure.task == Task::Members => {
+            Some(change) if procedure.task.changes_members() => {
                 vec![poll, request, Action::CatalogueBarrier, Action::Reconfigure(change)]
             }
             // The present configuration may have ended the goal, in a slot that is not applied yet. If the
@@ -423,6 +431,9 @@ fn procedures(goal_plan: &GoalPlan, member_plan: &MemberPlan) -> Vec<Procedure> 
     }
     if let Some((change, command)) = &member_plan.change {
         add(Task::Members, Action::Propose(command.clone()), Some(change));
+    }
+    if let Some((change, command)) = &member_plan.learners {
+        add(Task::Learners, Action::Propose(command.clone()), Some(change));
     }
     if let Some(change) = &goal_plan.change {
         add(Task::Goal, Action::ReadBarrier, Some(change));

@@ -84,6 +84,32 @@ fn a_learner_that_is_down_is_the_blocker_until_it_returns() {
 }
 
 #[test]
+fn a_learner_is_added_while_a_promotion_waits_for_a_node_that_is_down() {
+    let mut cluster = TestCluster::new("majority", 3);
+    cluster.resize(4);
+    cluster.down = vec![4];
+    cluster.run(5);
+
+    let mut proposal = cluster.default.newest.proposal().clone();
+    proposal.members.push(quorum::Member {
+        role: quorum::Role::Learner,
+        incarnation: cluster.default.newest.next_incarnation(NodeId(5)),
+        ..testing::configuration(1, "majority", 5).members()[4].clone()
+    });
+    let next = cluster.default.newest.followed_by(proposal).expect("safe");
+    cluster.default.reconfigure(next);
+    cluster.run(5);
+    assert_eq!(cluster.row().newest().expect("listed").members().len(), 5);
+    assert_eq!((cluster.changes.len(), voters(&cluster)), (2, 3));
+    let blocker = Blocker::MembersNotReady { nodes: vec![NodeId(4)] };
+    assert_eq!(cluster.controller.blocker(), Some(&blocker));
+
+    cluster.down.clear();
+    cluster.run(5);
+    assert_eq!((voters(&cluster), cluster.controller.blocker()), (4, None));
+}
+
+#[test]
 fn a_change_counts_neither_on_a_node_that_has_just_crashed_nor_on_one_in_maintenance() {
     let mut cluster = TestCluster::new("majority", 5);
     cluster.crashed = vec![2, 3];
