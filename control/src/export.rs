@@ -1,4 +1,4 @@
-//! Whether applying an exported configuration would undo changes that were made after the export.
+//! M18: whether applying an exported configuration would undo changes that were made after the export.
 //!
 //! A log keeps no retired configurations, so the file itself records what was exported: its [`Origin`]. That allows a
 //! three-way comparison. Where the file differs from the present configuration, it either has an edited value, which
@@ -12,6 +12,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use quorum::{Configuration, Epoch, Member};
+
+use crate::mutant::{ControlMutant, mutated};
 
 /// The number of hexadecimal digits in the hash of one value.
 const HASH_DIGITS: usize = 8;
@@ -145,6 +147,24 @@ impl Origin {
     /// # Errors
     /// Fails if the file is from another log, or would undo later changes.
     pub fn check(&self, change: &FileChange<'_>) -> Result<(), OriginError> {
+        if !mutated(ControlMutant::ForeignExportApplied) {
+            self.check_same_log(change)?;
+        }
+
+        let undone = match &self.values {
+            Some(exported) => find_undone_changes(exported, change),
+            None => find_removed_new_disks(self.epoch, change),
+        };
+        if undone.is_empty() || mutated(ControlMutant::OutdatedExportApplied) {
+            return Ok(());
+        }
+        Err(OriginError::Outdated {
+            exported: self.epoch,
+            undone,
+        })
+    }
+
+    fn check_same_log(&self, change: &FileChange<'_>) -> Result<(), OriginError> {
         if let Some(exported) = self.cluster.as_ref().filter(|name| *name != change.cluster.trim()) {
             return Err(OriginError::OtherCluster {
                 exported: exported.clone(),
@@ -157,18 +177,7 @@ impl Origin {
                 present: change.keyspace.to_owned(),
             });
         }
-
-        let undone = match &self.values {
-            Some(exported) => find_undone_changes(exported, change),
-            None => find_removed_new_disks(self.epoch, change),
-        };
-        if undone.is_empty() {
-            return Ok(());
-        }
-        Err(OriginError::Outdated {
-            exported: self.epoch,
-            undone,
-        })
+        Ok(())
     }
 }
 
@@ -306,6 +315,7 @@ impl fmt::Display for LaterChange {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::mutant;
 
     /// Parses `SYSTEM: MEMBER …`. A member is its number, then `?` for a learner or `'` for another address. Nodes
     /// above 3 have joined in epoch 2.
@@ -378,6 +388,23 @@ mod tests {
             ),
         ] {
             assert_eq!(undone(&origin(), present, file), expected, "{present} to {file}");
+        }
+    }
+
+    #[test]
+    fn neither_an_outdated_nor_a_foreign_file_removes_voters() {
+        let file = configuration(4, "majority: 1 2 3");
+        let grown = configuration(3, "majority: 1 2 3 4 5");
+        let other = Origin::new("shop", "orders", &grown);
+        for (killed, origin) in [
+            (ControlMutant::OutdatedExportApplied, origin()),
+            (ControlMutant::ForeignExportApplied, other),
+        ] {
+            for enabled in [Some(killed), None] {
+                mutant::set(enabled);
+                let is_applied = origin.check(&change(&grown, &file)).is_ok();
+                assert_eq!(is_applied, enabled.is_some(), "{killed:?}");
+            }
         }
     }
 

@@ -1,10 +1,12 @@
-//! Whether a change may give a member another name.
+//! M19: whether a change may give a member another name.
 //!
 //! A node's settings, its join requests and the directory of `synod init` all identify a member by its name, and no
 //! change of the configuration updates them. A renamed member would count as removed: its certificate would not be
 //! renewed, and it could not rejoin with a new disk.
 
 use quorum::{Member, NodeId, Proposal};
+
+use crate::mutant::{ControlMutant, mutated};
 
 /// A change would rename a member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,7 +45,8 @@ pub fn check_names(present: &[Member], next: &[Member], initial: Option<&Proposa
         };
 
         let is_initial_name = (initial.iter()).any(|first| first.node == member.node && first.name == member.name);
-        if known.name != member.name && known.name != placeholder_name(known.node) && !is_initial_name {
+        let is_renamed = known.name != member.name && known.name != placeholder_name(known.node) && !is_initial_name;
+        if is_renamed && !mutated(ControlMutant::MemberRenamed) {
             return Err(RenameError {
                 node: member.node,
                 from: known.name.clone(),
@@ -57,12 +60,24 @@ pub fn check_names(present: &[Member], next: &[Member], initial: Option<&Proposa
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::mutant;
 
     fn proposal(name: &str, incarnation: u64) -> Proposal {
         let text = format!(
             "[[member]]\nnode = 2\nincarnation = {incarnation}\nname = \"{name}\"\nregion = \"eu\"\naddress = \"h:2\"\n"
         );
         toml::from_str(&text).expect("a proposal")
+    }
+
+    #[test]
+    fn a_member_is_found_by_its_name_after_every_admitted_change() {
+        for enabled in [Some(ControlMutant::MemberRenamed), None] {
+            mutant::set(enabled);
+            let (present, next) = (proposal("n2", 1), proposal("eu-1", 1));
+            let is_admitted = check_names(&present.members, &next.members, None).is_ok();
+            let members = if is_admitted { next.members } else { present.members };
+            assert_eq!(members.iter().any(|member| member.name == "n2"), enabled.is_none());
+        }
     }
 
     #[test]

@@ -19,6 +19,14 @@ paxos::mutants! {
     SparingIgnoresLinks = "sparing-ignores-links", "M14";
     /// The assessment of etcd's `MemberRemove` expects the node to keep voting.
     DestroyedNodeVotes = "destroyed-node-votes", "M15";
+    /// etcd's `MemberRemove` succeeds without waiting for the keyspaces.
+    ReleaseUnawaited = "release-unawaited", "M15";
+    /// An exported file is applied although it undoes later changes.
+    OutdatedExportApplied = "outdated-export-applied", "M18";
+    /// A file that was exported from another cluster or keyspace is applied.
+    ForeignExportApplied = "foreign-export-applied", "M18";
+    /// A change gives a member another name.
+    MemberRenamed = "member-renamed", "M19";
     /// A leader keeps reconfiguring a keyspace that has reached its target.
     ReconfiguredAtTarget = "reconfigured-at-target", "M4";
     /// A keyspace keeps its quorum sizes however few voters are left.

@@ -27,7 +27,7 @@ impl Subject<'_> {
     }
 
     /// Checks whether the other members need the nodes to reach each other, at once or when those in maintenance stop.
-    fn find_separation_without(&self, nodes: &BTreeSet<NodeId>) -> Option<Problem> {
+    pub(super) fn find_separation_without(&self, nodes: &BTreeSet<NodeId>) -> Option<Problem> {
         let paths = Reachability::new(&self.view.failed_links, &self.log.configurations);
         if paths.is_complete() {
             return None;

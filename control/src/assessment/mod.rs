@@ -6,7 +6,7 @@
 //! | M2: a finding names a log that the change makes worse | a keyspace that has failed blocks repairs in other regions |
 //! | M3: a disk that is replaced does not count, not even for its own replacement | a keyspace waits forever for a vote from a disk that is gone |
 //! | M14: a running node is given up only while its keyspaces are settled | a step needs a replica that never starts |
-//! | M15: after etcd's `MemberRemove`, the node counts as lost | it is destroyed while a keyspace needs its vote |
+//! | M15: etcd's `MemberRemove` counts the node as lost, and waits for its keyspaces | it is destroyed while needed |
 //!
 //! Callers do not select logs or checks. They only state which risks they accept.
 
@@ -18,6 +18,7 @@ mod links;
 mod node;
 mod readiness;
 mod reconfiguration;
+mod release;
 mod removal;
 mod replicas;
 mod report;
@@ -38,6 +39,7 @@ pub(crate) use links::find_separation_by;
 pub(crate) use readiness::MemberVotes;
 pub use readiness::assess_creation;
 pub use reconfiguration::{adopt_current_region, find_outsider, may_affect};
+pub use release::Removal;
 pub use removal::{LocalReplica, is_complete, logs_needing_node};
 pub use report::{AssessmentReport, FindingReport, FollowingReport};
 pub use risk::Risk;
@@ -86,8 +88,8 @@ pub struct Reconfiguration {
     pub next: Configuration,
     /// Whether the change ends the log's survival goal.
     pub ends_goal: bool,
-    /// M15: whether the removed nodes may be destroyed as soon as this log has retired them, as after etcd's
-    /// `MemberRemove`. Otherwise they keep running until all keyspaces have.
+    /// M15: whether the removed nodes count as lost, as for etcd's `MemberRemove`, whose client may give up waiting
+    /// for the keyspaces. Otherwise they keep running until all keyspaces have retired them.
     pub destroys_removed: bool,
     /// If the change alters a peer address: the members that do not respond at their addresses in `next`.
     pub unreachable: BTreeSet<NodeId>,

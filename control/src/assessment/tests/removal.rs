@@ -229,3 +229,98 @@ fn a_deletion_does_not_wait_for_a_step_that_the_seal_prevents() {
         Ok(())
     );
 }
+
+impl Cluster {
+    /// Removes a node from `default`, and returns the keyspaces for which `MemberRemove` waits after `event`.
+    fn awaited(self, node: u64, event: impl FnOnce(Cluster) -> Cluster) -> String {
+        let removal = Removal {
+            node: NodeId(node),
+            disk: self.present().member(NodeId(node)).map(|member| member.incarnation),
+            epoch: self.next(remove(node)).epoch(),
+        };
+        let cluster = event(self.after(remove(node)));
+        let mut view = cluster.0.clone();
+        (view.keyspaces)
+            .retain(|log| removal.may_be_needed_by(log.row.as_ref().expect("a row"), cluster.present(), &[]));
+        removal.awaited_keyspaces(&view).join(", ")
+    }
+
+    /// Lets the keyspace choose its next configuration, and retires the present one if `is_retired`.
+    fn followed(mut self, edit: impl Fn(&mut Proposal), is_retired: bool) -> Cluster {
+        let configurations = &mut self.0.keyspaces[0].configurations;
+        let mut proposal = configurations[0].proposal().clone();
+        edit(&mut proposal);
+        let next = configurations[0].followed_by(proposal).expect("valid");
+        configurations.retain(|_| !is_retired);
+        configurations.push(next);
+        self
+    }
+}
+
+#[test]
+fn a_running_voter_is_destroyed_only_after_its_keyspaces_have_retired_it() {
+    let cluster = || Cluster::new("aaaab").with_orders("a");
+    assert_eq!(cluster().etcd_risks(remove(4)), "");
+    // After the assessment, n4 becomes the only path between the others.
+    let cut = |cluster: Cluster| cluster.cut(&[[1, 2], [1, 3], [2, 3]], 1);
+    assert_kills(
+        &[ControlMutant::ReleaseUnawaited],
+        || cluster().awaited(4, cut),
+        "orders",
+    );
+
+    assert_eq!(cluster().awaited(4, |it| it), "orders");
+    assert_eq!(cluster().awaited(4, |it| it.followed(remove(4), false)), "orders");
+    assert_eq!(cluster().awaited(4, Cluster::leaderless), "orders");
+    assert_eq!(cluster().awaited(4, |it| it.followed(remove(4), true)), "");
+    assert_eq!(cluster().awaited(5, Cluster::leaderless), "");
+}
+
+#[test]
+fn a_removal_does_not_wait_for_a_keyspace_that_gains_nothing_from_the_node() {
+    let cluster = || Cluster::new("aaabbb").with_orders("a");
+    assert_eq!(cluster().awaited(3, |it| it.down(3)), "");
+    assert_eq!(cluster().awaited(3, |it| it.down(3).down(2)), "orders");
+    assert_eq!(cluster().awaited(3, Cluster::deleted), "");
+
+    let replaced = || cluster().after(replace(3)).leaderless();
+    assert_eq!(replaced().awaited(3, |it| it), "", "the replica was on an earlier disk");
+    assert_eq!(replaced().awaited(1, |it| it), "orders");
+    assert_eq!(
+        replaced().after(replace(2)).awaited(1, |it| it),
+        "",
+        "the quorum is lost"
+    );
+}
+
+#[test]
+fn a_keyspace_that_cannot_follow_holds_back_only_a_learner_that_forwards() {
+    let cluster = || {
+        let learners = Cluster::new("aaaaa").after(set_role(4, Role::Learner));
+        learners.after(set_role(5, Role::Learner)).with_orders("")
+    };
+    assert_eq!(cluster().awaited(5, |it| it), "orders");
+
+    let stuck = || cluster().after(set_role(4, Role::Voter));
+    assert_eq!(stuck().awaited(5, |it| it.down(4)), "");
+    let cut = |mut cluster: Cluster| {
+        cluster.0.failed_links = find_failed(&reports(5, &[[1, 2], [1, 3], [2, 3], [1, 4], [2, 4], [3, 4]]));
+        cluster.down(4)
+    };
+    assert_eq!(stuck().awaited(5, cut), "orders");
+}
+
+#[test]
+fn the_own_replica_shows_that_a_keyspace_has_retired_a_node() {
+    let cluster = Cluster::new("aaaa").with_orders("");
+    let (old, new) = (cluster.present().clone(), cluster.next(remove(4)));
+    let row = cluster.0.keyspaces[0].row.as_ref().expect("a row");
+    let removal = Removal {
+        node: NodeId(4),
+        disk: None,
+        epoch: new.epoch(),
+    };
+    let states = [vec![], vec![old.clone()], vec![old, new.clone()], vec![new.clone()]];
+    let needed = states.map(|unretired| removal.may_be_needed_by(row, &new, &unretired));
+    assert_eq!(needed, [true, true, true, false]);
+}
