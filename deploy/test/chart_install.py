@@ -6,6 +6,7 @@ certificates from values through renewals, rollbacks and a reinstallation.
 """
 
 import argparse
+import copy
 import json
 import subprocess
 import sys
@@ -170,6 +171,13 @@ def issue(synod: Path, directory: Path, namespace: str = "shop") -> Object:
     return {"certificateFiles": files, "tls": {"enabled": True, "files": tls}, "adminToken": {"value": "a" * 16}}
 
 
+def trusting(secrets: Object, bundle: str) -> Object:
+    """The same certificates, with these CAs."""
+    changed = copy.deepcopy(secrets)
+    changed["certificateFiles"]["ca.pem"] = changed["tls"]["files"]["ca.crt"] = bundle
+    return changed
+
+
 def secrets_follow_the_values(release: Release, synod: Path, directory: Path) -> Iterator[str]:
     first, renewed = issue(synod, directory / "ca"), issue(synod, directory / "ca")
     subprocess.run(
@@ -224,11 +232,17 @@ def secrets_follow_the_values(release: Release, synod: Path, directory: Path) ->
     release.apply(VALUES | renewed_ca)
     yield from expect("a renewal of the CA", renewed_ca)
 
+    both = renewed_ca["certificateFiles"]["ca.pem"] + foreign["certificateFiles"]["ca.pem"]
+    for secrets in (trusting(renewed_ca, both), foreign):
+        release.apply(secrets, "--reuse-values")
+        yield from expect("a step of a rotation of the CA", secrets)
+
     release.helm("uninstall", "synod")
     release.apply(VALUES)
-    yield from expect("a reinstallation without secrets.yaml", renewed_ca)
-    release.apply(VALUES | foreign)
-    if not release.has(foreign):
+    yield from expect("a reinstallation without secrets.yaml", foreign)
+    another = issue(synod, directory / "another")
+    release.apply(VALUES | another)
+    if not release.has(another):
         yield "pods that are not ready cannot get another CA"
 
 
