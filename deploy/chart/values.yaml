@@ -82,7 +82,7 @@ storage:
 # cert-manager: cert-manager issues and renews them. In one-cluster it also creates the CA.
 certificates: ""
 # PEM texts: ca.pem, and node-<n>.pem and node-<n>.key for each pod synod-<n>, as in the secrets.yaml of `synod init`.
-# New files restart no pod. Without files, an upgrade keeps the Secret.
+# crl.pem is optional. New files restart no pod. Without files, an upgrade keeps the Secret.
 certificateFiles: {}
 # Whenever this text changes, a Job renews the certificates in synod-certificates, also expired ones. No pod restarts.
 # Not for certificates=values.

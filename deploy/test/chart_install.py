@@ -205,6 +205,7 @@ def secrets_follow_the_values(release: Release, synod: Path, directory: Path) ->
     }:
         yield f"the PodMonitor cannot verify the nodes: {monitor}"
 
+    renewed["certificateFiles"]["crl.pem"] = "revoked certificates"
     release.apply(renewed, "--reuse-values")
     yield from expect("a renewal", renewed)
     release.helm("rollback", "synod")
