@@ -5,6 +5,7 @@ import json
 import os
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 from itertools import pairwise
@@ -68,6 +69,11 @@ class Harness:
             errors.seek(0)
             assert process.wait() == 0, f"{commands}\nhas failed or timed out:\n{output.read()[-2000:]}{errors.read()[-2000:]}"
             return output.read()
+
+    def print_state(self) -> None:
+        logs = "kubectl -n synod logs --selector app.kubernetes.io/name --all-containers --prefix --ignore-errors"
+        commands = f"kubectl get pods -A -o wide; kubectl -n synod events | tail -n 30; {logs} --tail 15 || true"
+        print(self.shell(commands), file=sys.stderr)
 
     def pods(self) -> dict[str, Any]:
         return {pod["metadata"]["name"]: pod for pod in json.loads(self.shell(f"kubectl -n synod get pods {NODES} -o json"))["items"]}

@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Follows the chart's manual in a real Kubernetes cluster on this machine, while a client writes. No acknowledged write may be lost.
 
-    scenario.py --synod PATH [--quick | --scenario NAME] [--old PATH] [--only STEP...]
+    scenario.py --synod PATH [--quick | --scenario NAME] [--old PATH] [--only STEP...] [--node-binary PATH]
 
+The scenario `guide` follows docs/operating/kubernetes.md instead, in three clusters.
 Exits with 0, and says so, on a machine that cannot run the cluster.
 """
 
@@ -18,6 +19,7 @@ from tempfile import TemporaryDirectory
 
 import certificates
 import continuous_backup
+import guide
 import production
 from harness import CHART_MANUAL, CLUSTER, IMAGE, NODES, OLD_IMAGE, ROLLOUT, UPGRADE, Harness, Step, wait_for
 from rig.repository import ROOT, manual, released_deploy
@@ -177,16 +179,34 @@ def run_steps(harness: Harness, steps: list[Step]) -> None:
             took = time.time() - started
             print(f"{step.__name__}: {took:.0f} s", *([] if step is steps[-1] else [harness.check_writes(started)]), sep="; ", flush=True)
         except (AssertionError, TimeoutError):
-            logs = "kubectl -n synod logs --selector app.kubernetes.io/name --all-containers --prefix --ignore-errors --tail 15"
-            print(harness.shell(f"kubectl get pods -A -o wide; kubectl -n synod events | tail -n 30; {logs} || true"), file=sys.stderr)
+            harness.print_state()
             raise
+
+
+def run_in_one_cluster(directory: Path, arguments: argparse.Namespace) -> None:
+    steps = [step for step in FULL if step not in FULL[2:-1] or not arguments.only or step.__name__ in arguments.only]
+    if arguments.scenario:
+        steps = [*SCENARIOS[arguments.scenario], uninstall]
+    images = {IMAGE: arguments.synod} | ({} if arguments.quick else {OLD_IMAGE: arguments.old or arguments.synod})
+    shutil.copytree(ROOT / "deploy", directory / "deploy", ignore=shutil.ignore_patterns("target"))
+    (directory / "bin").mkdir()
+    harness = Harness(directory, 3 if arguments.quick else 4)
+    subprocess.run([CLUSTER, "up", str(harness.machines)], check=True)
+    for image, binary in reversed(images.items()):
+        copy = shutil.copy(binary, directory / "bin/synod")
+        subprocess.run([CLUSTER, "image", image, ROOT / "deploy/container/Containerfile", copy], check=True)
+    if not arguments.quick:
+        # The writer gets a machine of its own.
+        harness.shell(f"kubectl cordon machine-{harness.machines}")
+    run_steps(harness, QUICK if arguments.quick else steps)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--synod", required=True, type=Path)
     parser.add_argument("--quick", action="store_true", help="only install, rolling restart and uninstall")
-    parser.add_argument("--scenario", choices=SCENARIOS, help="other steps: TLS, tokens and zones; the upgrade from 0.3.0; certificates; the restore drill")
+    parser.add_argument("--scenario", choices=[*SCENARIOS, "guide"], help="other steps, which README.md describes")
+    parser.add_argument("--node-binary", type=Path, help="the binary in the image of `guide`; by default the same")
     parser.add_argument("--old", type=Path, help="the binary before the upgrade; by default the same")
     parser.add_argument("--only", nargs="+", choices=[step.__name__ for step in FULL[2:-1]], help="the steps after the upgrade")
     arguments = parser.parse_args()
@@ -195,25 +215,14 @@ def main() -> int:
         return 0
     # Stops the cluster after SIGTERM too.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    steps = [step for step in FULL if step not in FULL[2:-1] or not arguments.only or step.__name__ in arguments.only]
-    if arguments.scenario:
-        steps = [*SCENARIOS[arguments.scenario], uninstall]
-    images = {IMAGE: arguments.synod} | ({} if arguments.quick else {OLD_IMAGE: arguments.old or arguments.synod})
     with TemporaryDirectory(prefix="synod-scenario-") as name:
         directory = Path(name)
         os.environ.setdefault("CLUSTER_STATE", f"/var/tmp/{directory.name}")
-        shutil.copytree(ROOT / "deploy", directory / "deploy", ignore=shutil.ignore_patterns("target"))
-        (directory / "bin").mkdir()
-        harness = Harness(directory, 3 if arguments.quick else 4)
         try:
-            subprocess.run([CLUSTER, "up", str(harness.machines)], check=True)
-            for image, binary in reversed(images.items()):
-                copy = shutil.copy(binary, directory / "bin/synod")
-                subprocess.run([CLUSTER, "image", image, ROOT / "deploy/container/Containerfile", copy], check=True)
-            if not arguments.quick:
-                # The writer gets a machine of its own.
-                harness.shell(f"kubectl cordon machine-{harness.machines}")
-            run_steps(harness, QUICK if arguments.quick else steps)
+            if arguments.scenario == "guide":
+                guide.run(directory, arguments.synod, arguments.node_binary or arguments.synod)
+            else:
+                run_in_one_cluster(directory, arguments)
         finally:
             subprocess.run([CLUSTER, "down"], check=True)
     shutil.rmtree(os.environ["CLUSTER_STATE"])
