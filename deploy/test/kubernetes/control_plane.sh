@@ -3,6 +3,9 @@
 #
 # Cluster C has the network 10.C.0.0/16. Its API server and DNS server are at 10.C.0.1, and its Services in 10.(100+C).0.0/24.
 
+# Not port 2379, which the manuals forward to Synod.
+ETCD_URL=http://127.0.0.1:12379
+
 # write_kubeconfig FILE TOKEN CLUSTER...: the contexts are named after the regions, and the first is the default.
 write_kubeconfig() {
     local cluster region
@@ -49,7 +52,7 @@ create_credentials() {
 
 start_cluster() {
     local number address=10.$1.0.1 client=(--kubeconfig="pki/admin-$1" --leader-elect=false --secure-port=0)
-    supervise "apiserver-$1" kube-apiserver --etcd-servers=http://127.0.0.1:2379 --etcd-prefix="/cluster-$1" \
+    supervise "apiserver-$1" kube-apiserver --etcd-servers=$ETCD_URL --etcd-prefix="/cluster-$1" \
         --bind-address="$address" --advertise-address="$address" --service-cluster-ip-range="10.$((100 + $1)).0.0/24" \
         --tls-cert-file=pki/apiserver.crt --tls-private-key-file=pki/apiserver.key --token-auth-file=pki/tokens --authorization-mode=Node,RBAC \
         --service-account-issuer=https://kubernetes.default.svc --service-account-key-file=pki/apiserver.crt \
@@ -78,7 +81,8 @@ run_control_plane() {
     mount -t tmpfs tmpfs etcd
     for cluster in $(clusters); do ip address add "10.$cluster.0.1/32" dev lo; done
 
-    supervise etcd etcd --data-dir=etcd --logger=zap --log-level=warn &
+    supervise etcd etcd --data-dir=etcd --logger=zap --log-level=warn \
+        --listen-client-urls=$ETCD_URL --advertise-client-urls=$ETCD_URL &
     for cluster in $(clusters); do start_cluster "$cluster" & done
     print_corefile >/run/Corefile
     supervise dns coredns -conf /run/Corefile &
