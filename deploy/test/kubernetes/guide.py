@@ -36,7 +36,7 @@ class Regions:
     def follow(self, words: str) -> str:
         """Runs the guide's block with these words. Its output must have the lines of the text block that follows it."""
         commands = manual(PAGE, words)
-        output = self.administrator.shell(f"export SSL_CERT_FILE=$CLUSTER_STATE/pki/ca.crt\n{commands}", 1200)
+        output = self.administrator.shell(f"export SSL_CERT_FILE=$CLUSTER_STATE/pki/ca.crt\n{commands}")
         with (self.administrator.directory / "guide.log").open("a") as log:
             print(commands, output, sep="\n", file=log)
         expected = re.search(re.escape(commands) + r"```\n\n```text\n(.*?)```", (ROOT / PAGE).read_text(), re.DOTALL)
@@ -108,10 +108,12 @@ def install(regions: Regions) -> None:
 
 def write(regions: Regions) -> None:
     regions.follow("etcdctl put")
+    # The harness expects the CA there.
     (regions.administrator.directory / "tls").symlink_to("shop/ca")
     for client in regions.clients.values():
         client.shell("kubectl create configmap synod-ca --from-file=shop/ca/ca.pem")
         client.start_writer()
+        assert client.shell(f"kubectl exec writer -- {client.etcdctl} get hello").split() == ["hello", "world"]
 
 
 def monitor(regions: Regions) -> None:
@@ -145,6 +147,7 @@ def lose_region(regions: Regions) -> None:
     subprocess.run([CLUSTER, "disconnect", LOST_REGION], check=True)
     disconnected = time.time()
     wait_for_output("the status of the guide", lambda: regions.follow("eu-west-1 -n synod exec"))
+    wait_for("another region has the leader", lambda: regions.status(MONITORING_REGION)["leader"] in range(4, 10))
     regions.wait_for_nodes_down(3)
     time.sleep(max(0, disconnected + OUTAGE_SECONDS - time.time()))
     print(f"    without {LOST_REGION}:{regions.check_writes(started, REGIONS[1:])}", flush=True)
