@@ -52,9 +52,7 @@ pub enum LayoutError {
     #[error("there is no node {node} in {dir}", dir = .0.display(), node = .1)]
     UnknownNode(PathBuf, NodeId),
     /// The installation lacks this region.
-    #[error(
-        "the cluster has no region {0}, only {1}. To add a region, see \"Several regions\" in deploy/chart/README.md"
-    )]
+    #[error("the cluster has no region {0}, only {1}. To add one, see docs/operating/certificates-kubernetes.md")]
     UnknownRegion(String, String),
     /// The cluster would have more members than a configuration can hold.
     #[error("a cluster has at most {max} nodes, not {0}", max = quorum::NodeSet::CAPACITY)]

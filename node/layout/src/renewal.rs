@@ -58,8 +58,7 @@ impl ClusterDirectory {
         if let Some(node) = request.nodes.difference(&known).next() {
             return Err(LayoutError::UnknownNode(self.root.clone(), *node));
         }
-        // The files that the new secrets need must be readable before anything changes.
-        self.format_secrets()?;
+        self.check_secret_sources()?;
         let (mut staged, mut renewed) = (Vec::new(), Vec::new());
         if request.extends_ca {
             let bundle = self.ca.extend(CA_DAYS.max(request.days + 1))?;
@@ -101,7 +100,13 @@ impl ClusterDirectory {
     pub fn find_removed_nodes(&self) -> BTreeSet<NodeId> {
         let nodes = self.nodes_with_certificates().into_iter();
         let is_stale = |node: &NodeId| self.has_stale_dir(*node) && !self.issued.contains(node);
-        nodes.filter(|node| self.is_removed(*node) || is_stale(node)).collect()
+        let pods = self.installation.as_ref().and_then(|_| self.pods().ok());
+        let lacks_pod = |node: &NodeId| {
+            pods.as_ref()
+                .is_some_and(|pods| pods.iter().all(|pod| pod.node != *node))
+        };
+        let removed = nodes.filter(|node| self.is_removed(*node) || is_stale(node) || lacks_pod(node));
+        removed.collect()
     }
 
     /// Returns the nodes that have certificates here, and may be members.

@@ -119,7 +119,7 @@ impl ClusterDirectory {
         }
         // Nodes load no files while the CA of their certificate is expired.
         self.ca.check_unexpired()?;
-        self.format_secrets()?;
+        self.check_secret_sources()?;
         for (_, dir) in self.current_dirs().filter(|(node, _)| self.is_active(**node)) {
             self.updated_trust(dir)?;
         }

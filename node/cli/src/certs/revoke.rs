@@ -54,13 +54,15 @@ pub(super) fn run(args: &RevokeArgs) -> Result<()> {
     let with_list = |command| format!("{command} --set settings.client_tls.client_crl_file={CRL_IN_POD}");
     let commands = Vec::from_iter(upgrade_commands(&directory).into_iter().map(with_list));
     if commands.is_empty() {
-        text += "Nodes accept these certificates until they have that file. For the CA of a keyspace, copy it to every\n\
-                 node as NAME.crl, beside NAME.pem. Otherwise, make it the client_crl_file of the ports that trust it.\n\
+        text += "Nodes accept these certificates until they have that file. For the CA of a keyspace, copy it to \
+                 every\n\
+                 node as NAME.crl, beside NAME.pem. Otherwise, make it the client_crl_file of the ports that trust \
+                 it.\n\
                  Put it into the nodes' directories from `synod init` too, so that nodes that you add later get it.";
     } else {
         directory.update_secrets()?;
-        text += "Nodes accept these certificates until they have that file. If settings.client_tls.trusted_ca_file makes\n\
-                 them ask for client certificates, give it to each region. The first time, the pods restart:\n  ";
+        text += "Nodes accept these certificates until they have that file. If settings.client_tls.trusted_ca_file\n\
+                 makes them ask for client certificates, give it to each region. The first time, the pods restart:\n  ";
         text += &commands.join("\n  ");
     }
     print_result(

@@ -153,7 +153,7 @@ impl KubernetesPlan {
         }
         let expected = spread.validate().with_context(|| {
             format!(
-                "--system {} must also fit the nodes once each has recorded its own zone, so name regions instead of zones",
+                "--system {} must still fit when the pods have recorded their zones, so name regions instead",
                 bootstrap.spec()
             )
         })?;

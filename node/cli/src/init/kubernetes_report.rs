@@ -108,7 +108,8 @@ impl KubernetesReport {
             let home = &self.regions[0].name;
             writeln!(
                 f,
-                "Once it runs, it sets the goal to survive a {survive}, with the home {home}, and derives its quorum system from that."
+                "Once it runs, it sets the goal to survive a {survive}, with the home {home}, \
+                 and derives its quorum system from that."
             )?;
         }
         writeln!(f, "{}", self.survives)?;
@@ -117,7 +118,8 @@ impl KubernetesReport {
         }
         writeln!(
             f,
-            "Keep {}, {} and each region's {SECRETS_FILE} secret. Each {VALUES_FILE} has no secrets, and is yours to edit.",
+            "Keep {}, {} and each region's {SECRETS_FILE} secret. \
+             Each {VALUES_FILE} has no secrets, and is yours to edit.",
             self.ca_key_file.display(),
             self.token_file.display()
         )?;
@@ -138,7 +140,8 @@ impl fmt::Display for KubernetesReport {
         writeln!(f, "\nInstall each region:\n  {}", self.install_commands.join("\n  "))?;
         writeln!(
             f,
-            "If not all pods have started in {} minutes, repeat these with `upgrade --install` and a later bootstrapUntil.",
+            "If not all pods have started in {} minutes, repeat these with \
+             `upgrade --install` and a later bootstrapUntil.",
             BOOTSTRAP_WINDOW.whole_minutes()
         )?;
         writeln!(f, "\nWhen the pods are ready, run:\n  {}", self.status_command)?;
@@ -150,7 +153,10 @@ impl fmt::Display for KubernetesReport {
         )?;
         write!(f, "\n{}", describe_monitoring(&self.prometheus_file))?;
         if self.network == Some(Network::LbPerPod) {
-            f.write_str("\nThe load balancers carry no metrics, so it needs a route to the pods, and the kubeconfig files that it names.")?;
+            f.write_str(
+                "\nThe load balancers carry no metrics, \
+                 so it needs a route to the pods, and the kubeconfig files that it names.",
+            )?;
         }
         Ok(())
     }
@@ -162,10 +168,11 @@ fn list_requirements(plan: &KubernetesPlan) -> Vec<String> {
         "a kubeconfig context with the name of its region".to_owned(),
         format!("access to the image {}", plan.values.image),
         format!(
-            "a machine for each pod, and a zone (topology.kubernetes.io/zone) for each of the first {ZONES_PER_REGION}. \
+            "a machine for each pod, and a zone (topology.kubernetes.io/zone) for each pod up to {ZONES_PER_REGION}. \
              With fewer zones, set `spread: machines`"
         ),
-        "permission to create a ClusterRole, with which pods read their zone. Since Kubernetes 1.35, `zones: pod` needs none"
+        "permission to create a ClusterRole, with which pods read their zone. \
+         Since Kubernetes 1.35, `zones: pod` needs none"
             .to_owned(),
     ];
     let names = format!(

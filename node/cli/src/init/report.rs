@@ -306,7 +306,8 @@ fn list_warnings(arguments: &Arguments, configuration: &Configuration, is_local:
 /// Returns how to start Prometheus with the generated configuration.
 pub(super) fn describe_monitoring(file: &Path) -> String {
     format!(
-        "{} lets one Prometheus scrape all nodes. Copy dashboards/rules into its directory for the dashboards and alerts.",
+        "{} lets one Prometheus scrape all nodes. \
+         Copy dashboards/rules into its directory for the dashboards and alerts.",
         file.display()
     )
 }

@@ -14,9 +14,9 @@ use super::*;
 const FIVE: &str = "shop --node a,us,1 --node b,us,2 --node c,eu,1 --node d,eu,2 --node e,ap";
 
 #[derive(Parser)]
-struct Cli {
+pub(super) struct Cli {
     #[command(flatten)]
-    arguments: Arguments,
+    pub(super) arguments: Arguments,
 }
 
 fn plan(line: &str) -> Result<(ClusterLayout, InitReport)> {
@@ -58,6 +58,11 @@ fn invalid_arguments_are_explained() {
         ("shop --node a,us --home eu", "not the region of any node"),
         ("shop --node a,us --node b,eu --survive region", "voters in 3 regions"),
         ("../shop --node a,us", "../shop"),
+        ("shop --node a,us --node b,eu --system any@ap", "--system is invalid"),
+        (
+            "shop --node a,us --system majority --survive zone",
+            "cannot be used with",
+        ),
     ] {
         let error = format!("{:#}", plan(line).expect_err(line));
         assert!(error.contains(expected), "{line}: {error}");
@@ -83,6 +88,50 @@ fn the_goal_determines_the_system_and_what_it_survives() {
         "losing eu can lose acknowledged data",
     ] {
         assert!(zone.to_string().contains(part), "{zone}");
+    }
+}
+
+#[test]
+fn a_goal_becomes_a_setting_and_a_system_is_kept_as_written() {
+    let (layout, _) = plan(&format!("{FIVE} --survive zone --home eu")).expect("valid");
+    let settings: toml::Table = toml::from_str(&layout.format_settings(&layout.nodes[0])).expect("valid");
+    assert_eq!(
+        json!(settings["initial_goal"]),
+        json!({ "survive": "zone", "home": "eu" })
+    );
+
+    let (layout, report) = plan(&format!("{FIVE} --system all@us\tor\tall@eu\tor\tall@ap")).expect("valid");
+    assert_eq!(layout.system, "all@us or all@eu or all@ap");
+    assert_eq!(json!(report)["survives"]["regions"], 0);
+    assert!(!layout.format_settings(&layout.nodes[0]).contains("initial_goal"));
+    let (layout, _) = plan(&format!("{FIVE} --system grid")).expect("valid");
+    assert!(layout.system.starts_with("grid regions "), "{}", layout.system);
+}
+
+#[test]
+fn the_scrape_configuration_follows_tls_and_added_nodes() {
+    for tls in ["", " --tls"] {
+        let temporary = tempfile::tempdir().expect("a directory");
+        let (root, file) = (temporary.path(), temporary.path().join("prometheus.yaml"));
+        let (layout, _) = plan(&format!("shop --node fd00::1,us --node b,eu --node b,ap{tls}")).expect("valid");
+        layout.write_directories(root).expect("written");
+        // The directory of a member may have been moved to its machine.
+        fs::remove_dir_all(root.join("n3")).expect("removed");
+        let add = |node: &str| {
+            let dir = root.to_str().expect("UTF-8");
+            let cli = Cli::parse_from(["init", "shop", "--dir", dir, "--offline", "--add-node", node]);
+            assert_eq!(run(&cli.arguments), ExitCode::SUCCESS);
+            fs::read_to_string(&file).expect("written")
+        };
+        let text = add("d,eu");
+        for (address, region, node) in [("[fd00::1]:7480", "us", 1), ("b:7490", "ap", 3), ("d:7480", "eu", 4)] {
+            let labels = format!(r#"labels: {{cluster: "shop", region: "{region}", node: "n{node}"}}"#);
+            assert!(text.contains(&format!("[\"{address}\"]\n        {labels}")), "{text}");
+        }
+        assert_eq!(text.contains("ca_file: ca/ca.pem"), !tls.is_empty(), "{text}");
+
+        fs::write(&file, "scrape_configs: []\n").expect("written");
+        assert_eq!(add("e,eu"), "scrape_configs: []\n");
     }
 }
 

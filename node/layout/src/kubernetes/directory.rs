@@ -120,8 +120,20 @@ impl ClusterDirectory {
         Ok(changed)
     }
 
+    /// Fails if the secrets could not be generated from new certificates, so that a command can stop before it issues
+    /// any.
+    pub(crate) fn check_secret_sources(&self) -> Result<(), LayoutError> {
+        if self.installation.is_some() {
+            bundle::read(&self.root.join(TOKEN_FILE))?;
+        }
+        match self.pods()?.iter().find(|pod| !self.issued.contains(&pod.node)) {
+            Some(pod) => Err(LayoutError::UnknownNode(self.ca_dir.clone(), pod.node)),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the path and the content of each region's secrets.
-    pub(crate) fn format_secrets(&self) -> Result<Vec<(PathBuf, String)>, LayoutError> {
+    fn format_secrets(&self) -> Result<Vec<(PathBuf, String)>, LayoutError> {
         let (pods, mut files) = (self.pods()?, Vec::new());
         for region in self.installation.iter().flat_map(|known| &known.regions) {
             let token = bundle::read(&self.root.join(TOKEN_FILE))?;
@@ -156,7 +168,9 @@ impl ClusterDirectory {
             return Ok(None);
         };
         let files = CertificateFiles::for_region(&self.ca_dir, &region.name);
-        Ok(bundle::parse(&bundle::read(&files.certificate)?).into_iter().next())
+        // A region that the user has appended gets its first one from a renewal.
+        let text = bundle::read_optional(&files.certificate)?.unwrap_or_default();
+        Ok(bundle::parse(&text).into_iter().next())
     }
 
     /// Stages new certificates for the client ports and admin ports of these nodes' regions, with their present names.

@@ -1,7 +1,7 @@
 //! A cluster that the Helm chart installs, with one release in the Kubernetes cluster of each region.
 //!
-//! The certificates are beside the CA, where renewals and rotations find them. Each region's `secrets.yaml` is generated
-//! from them. Its `values.yaml` belongs to the user once it is written: only `addedNodes` is read and changed later.
+//! The certificates are beside the CA, where renewals and rotations find them. Each region's `secrets.yaml` is
+//! generated from them. Its `values.yaml` belongs to the user: later commands read and change only `addedNodes`.
 //!
 //! * `added_nodes`: reads and edits that value
 //! * `directory`: adds pods to an existing directory, and keeps its secrets current
@@ -171,7 +171,7 @@ impl Installation {
         }
     }
 
-    /// Returns the names under which clients, Jobs, Prometheus, other nodes and commands in a pod reach a region's ports.
+    /// Returns the names under which clients, Jobs, Prometheus and commands in any pod reach a region's ports.
     fn server_hosts(&self, region: &Region) -> Vec<String> {
         let (service, pods) = (self.service_host(), format!("*.synod-peers.{}.svc", self.namespace));
         let mut hosts = vec![

@@ -103,7 +103,7 @@ impl Installation {
         );
         lines.extend(
             [
-                "# Pods read their zone from their Node, with a ClusterRole. Since Kubernetes 1.35, `pod` works without one.",
+                "# Pods read their zone from their Node, with a ClusterRole. Since Kubernetes 1.35, `pod` needs none.",
                 "zones: node",
                 "certificates: values",
                 "tls: {enabled: true}",
