@@ -5,12 +5,12 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use layout::{AddedNode, ClusterDirectory, NODE_DAYS, NewNode, Ports, SCRAPE_CONFIG_FILE, SETTINGS_FILE};
+use layout::{AddedNode, ClusterDirectory, NODE_DAYS, NewNode, Ports, SETTINGS_FILE};
 use serde_json::json;
 use settings::{Settings, SettingsErrors, SettingsLayers};
 
 use super::node_spec::{Addition, NodeSpec, position_on_machine};
-use super::report::{NodeReport, quote};
+use super::report::{NodeReport, quote, update_scrape_config};
 use super::{Arguments, add_pod};
 use crate::output::{exit_code, fail, format_warnings, invalid_usage, print_result};
 use crate::quorum::{learners, region_names};
@@ -39,17 +39,6 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         "init",
         anyhow!("the cluster in {} runs {mismatch}", directory.root().display()),
     )
-}
-
-/// Returns a warning if the scrape configuration was not updated. The nodes have been added by then.
-pub(super) fn update_scrape_config(directory: &ClusterDirectory) -> Option<String> {
-    match directory.update_scrape_config() {
-        Ok(Some(_)) => None,
-        Ok(None) => Some(format!(
-            "{SCRAPE_CONFIG_FILE} is your own, so add the new nodes to it yourself"
-        )),
-        Err(error) => Some(format!("{SCRAPE_CONFIG_FILE} lacks the new nodes: {error}")),
-    }
 }
 
 fn open(arguments: &Arguments) -> Result<ClusterDirectory> {

@@ -5,8 +5,8 @@ use layout::kubernetes::{Pod, SECRETS_FILE, VALUES_FILE};
 use layout::{ClusterDirectory, NODE_DAYS};
 use serde_json::json;
 
-use super::add_node::update_scrape_config;
 use super::helm::{kubectl, upgrade_command};
+use super::report::update_scrape_config;
 use crate::output::{format_warnings, print_result};
 
 pub(super) fn run(directory: &mut ClusterDirectory, regions: &[&str]) -> Result<()> {

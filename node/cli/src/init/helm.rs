@@ -9,6 +9,9 @@ use layout::kubernetes::{Installation, Pod, SECRETS_FILE, VALUES_FILE, region_fi
 
 use super::report::quote;
 
+/// The name of the Helm release in each region.
+const RELEASE: &str = "synod";
+
 /// The local port for the admin port of the first pod. Those of the others follow it.
 const FIRST_FORWARDED_PORT: usize = 17481;
 
@@ -65,5 +68,5 @@ pub(crate) fn port_forwards(directory: &ClusterDirectory) -> Result<(Vec<String>
 
 fn helm(installation: &Installation, region: &str, verb: &str) -> String {
     let (namespace, chart) = (&installation.namespace, quote(&installation.chart));
-    format!("helm --kube-context {region} -n {namespace} {verb} synod {chart}")
+    format!("helm --kube-context {region} -n {namespace} {verb} {RELEASE} {chart}")
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use layout::certs::CertificateFiles;
-use layout::{CA_DIR, ClusterLayout, NodeLayout, SCRAPE_CONFIG_FILE, SETTINGS_FILE, TOKEN_FILE};
+use layout::{CA_DIR, ClusterDirectory, ClusterLayout, NodeLayout, SCRAPE_CONFIG_FILE, SETTINGS_FILE, TOKEN_FILE};
 use quorum::goal::Survive;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Phase};
@@ -301,6 +301,17 @@ fn list_warnings(arguments: &Arguments, configuration: &Configuration, is_local:
         );
     }
     warnings
+}
+
+/// Adds new nodes to the scrape configuration. Returns a warning if it cannot, because they exist by then.
+pub(super) fn update_scrape_config(directory: &ClusterDirectory) -> Option<String> {
+    match directory.update_scrape_config() {
+        Ok(Some(_)) => None,
+        Ok(None) => Some(format!(
+            "{SCRAPE_CONFIG_FILE} is your own, so add the new nodes to it yourself"
+        )),
+        Err(error) => Some(format!("{SCRAPE_CONFIG_FILE} lacks the new nodes: {error}")),
+    }
 }
 
 /// Returns how to start Prometheus with the generated configuration.
