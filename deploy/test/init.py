@@ -30,7 +30,8 @@ CASES = [
 
 
 def run(synod: str, directory: Path, line: str) -> Object:
-    done = subprocess.run([synod, *shlex.split(line), "--output=json"], cwd=directory, stdout=subprocess.PIPE, check=True)
+    command = [synod, *shlex.split(line), "--output=json"]
+    done = subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, check=True)
     return dict(json.loads(done.stdout))
 
 
@@ -77,7 +78,8 @@ def pod_faults(synod: str, region: Region, shop: Path) -> Iterator[str]:
     with TemporaryDirectory() as root:
         mount(region, Path(root))
         for index, member in enumerate(members):
-            variables = {name: value.replace("/etc/synod/", f"{root}/etc/synod/") for name, value in region.environment(index).items()}
+            given = region.environment(index)
+            variables = {name: value.replace("/etc/synod/", f"{root}/etc/synod/") for name, value in given.items()}
             command = [synod, "settings", "check", f"{root}/etc/synod/settings/synod.toml", "--output=json"]
             done = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
             if json.loads(done.stdout) != {"valid": True, "cluster": "shop", "node": member["node"], "warnings": []}:
@@ -116,7 +118,8 @@ def scrape_faults(region: Region, shop: Path) -> Iterator[str]:
 
 def faults(synod: str, flags: str, directory: Path) -> Iterator[str]:
     shop = directory / "shop"
-    report = run(synod, directory, f"init shop --dir {shop} --kubernetes --image registry.test/synod --chart {CHART} {flags}")
+    common = f"--dir {shop} --kubernetes --image registry.test/synod --chart {CHART}"
+    report = run(synod, directory, f"init shop {common} {flags}")
     install = report["install_commands"][-1]
     region = render(install)
     if region.settings["system"] != report["system"]:
