@@ -8,7 +8,8 @@
 //! number of failures that the log tolerates. Any other risk is rejected; `synod member` and `synod quorum apply` have
 //! options to accept it.
 //!
-//! As in etcd, a node may be destroyed as soon as `MemberRemove` has succeeded (M15).
+//! As in etcd, a node may be destroyed as soon as `MemberRemove` has succeeded, so that call waits for the keyspaces
+//! (M15).
 //!
 //! Clients recognise etcd's errors by their exact text. An error that also exists in etcd therefore keeps etcd's text,
 //! and the suggested fix is only logged. All other errors include the suggested fix.
@@ -17,7 +18,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use base::text::trimmed;
-use control::assessment::{Refusal, Risk, is_complete};
+use control::assessment::{Refusal, Removal, Risk, is_complete};
 use control::member_names::{check_names, placeholder_name};
 use engine::requests::{AssessedChange, RequestError};
 use paxos::{ChangeRejection, RejectionReason, RiskWaivers, UnknownOutcome};
@@ -88,32 +89,23 @@ impl Cluster for Api {
         let deadline = tokio::time::Instant::now() + timeout;
         let outcome = self
             .change(timeout, ChangeKind::Remove, |proposal| {
-                find_member(proposal, request.id)?;
+                let disk = find_member(proposal, request.id)?.incarnation;
                 proposal.members.retain(|member| member.node.0 != request.id);
-                Ok(())
+                Ok(disk)
             })
             .await;
-        let is_unretired = |status: &NodeStatus| {
-            let configurations = status.active_configurations();
-            configurations
-                .iter()
-                .any(|known| known.member(NodeId(request.id)).is_some())
-        };
-        let epoch = match &outcome {
-            Ok((changed, ())) => changed.epoch(),
+        let (epoch, disk) = match &outcome {
+            Ok((changed, disk)) => (changed.epoch(), Some(*disk)),
             // A client that repeats the call takes this error for a finished removal.
-            Err(error) if error.code() == Code::NotFound && is_unretired(&self.status()) => {
-                self.latest_configuration()?.epoch()
-            }
+            Err(error) if error.code() == Code::NotFound => (self.latest_configuration()?.epoch(), None),
             Err(error) => return Err(error.clone()),
         };
-        let is_retired = |status: &NodeStatus| {
-            let is_this_node = status.node.0 == request.id && status.may_stop.is_some();
-            is_this_node || is_complete(epoch, &status.active_configurations())
-        };
-        tokio::time::timeout_at(deadline, self.inner.requests.wait_for_status(is_retired))
+
+        let node = NodeId(request.id);
+        tokio::time::timeout_at(deadline, self.wait_until_dispensable(Removal { node, disk, epoch }))
             .await
-            .map_err(|_elapsed| from_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &self.status()))?;
+            .unwrap_or(Err(RequestError::Unknown(UnknownOutcome::TimedOut)))
+            .map_err(|failure| from_failure(failure, &self.status()))?;
         Ok(Response::new(MemberRemoveResponse {
             header: Some(self.header(Revision(0))),
             members: self.members(&outcome?.0, route),
@@ -193,6 +185,22 @@ impl Api {
             is_learner: known.role == Role::Learner,
         };
         configuration.members().iter().map(shown).collect()
+    }
+
+    /// M15: waits until this log has retired the removed node, and no keyspace needs it.
+    async fn wait_until_dispensable(&self, removal: Removal) -> Result<(), RequestError> {
+        let has_node = |known: &Configuration| known.member(removal.node).is_some();
+        let is_retired = |status: &NodeStatus| {
+            let is_this_node = status.node == removal.node && status.may_stop.is_some();
+            is_this_node || is_complete(removal.epoch, &status.active_configurations())
+        };
+
+        let requests = &self.inner.requests;
+        // A repeated call does not wait for a later change.
+        if removal.disk.is_some() || self.status().active_configurations().iter().any(has_node) {
+            requests.wait_for_status(is_retired).await;
+        }
+        requests.wait_for_release(removal).await
     }
 
     /// Returns the latest configuration that this node knows.

@@ -4,7 +4,8 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use control::assessment::{Assessment, AssessmentReport, Change, Reconfiguration, Refusal, Risk};
+use control::assessment::{Assessment, AssessmentReport, Change, Reconfiguration, Refusal, Removal, Risk};
+use control::view::DEFAULT_KEYSPACE;
 use paxos::RejectionReason;
 use quorum::Configuration;
 
@@ -16,6 +17,9 @@ pub type AssessmentFuture<'a> = Pin<Box<dyn Future<Output = Result<Assessment, R
 /// The result of [`ChangeAssessor::lock`].
 pub type LockFuture<'a> = Pin<Box<dyn Future<Output = Result<ChangeLock, RequestError>> + Send + 'a>>;
 
+/// The result of [`ChangeAssessor::wait_for_release`].
+pub type ReleaseFuture<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
+
 /// Assesses changes with a fresh view of the cluster.
 pub trait ChangeAssessor: Send + Sync {
     /// Returns whether this node has the complete state that a view needs.
@@ -26,6 +30,9 @@ pub trait ChangeAssessor: Send + Sync {
 
     /// Polls the logs that the change may affect, and assesses it.
     fn assess(&self, change: Change) -> AssessmentFuture<'_>;
+
+    /// M15: waits until no keyspace needs a node that `default` has retired.
+    fn wait_for_release(&self, removal: Removal) -> ReleaseFuture<'_>;
 }
 
 /// A log's link to the assessor. The link is weak, because the assessor has the handles of all logs.
@@ -100,6 +107,18 @@ impl RequestHandle {
     ) -> Result<AssessedChange, RequestError> {
         self.assess_with(next, timeout, |change| change.destroys_removed = true)
             .await
+    }
+
+    /// M15: waits until no keyspace needs a node that this log has retired. Only `default` is followed by keyspaces.
+    ///
+    /// # Errors
+    /// Fails if the node is stopping.
+    pub async fn wait_for_release(&self, removal: Removal) -> Result<(), RequestError> {
+        if let Some(link) = self.shared.assessor.get().filter(|link| link.log == DEFAULT_KEYSPACE) {
+            let assessor = link.assessor.upgrade().ok_or(RequestError::Stopping)?;
+            assessor.wait_for_release(removal).await;
+        }
+        Ok(())
     }
 
     async fn assess_with(

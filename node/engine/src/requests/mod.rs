@@ -42,7 +42,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
 use assessor::AssessorLink;
-pub use assessor::{AssessedChange, AssessmentFuture, ChangeAssessor, LockFuture};
+pub use assessor::{AssessedChange, AssessmentFuture, ChangeAssessor, LockFuture, ReleaseFuture};
 pub use change_filter::ChangeFilter;
 pub use change_lock::{ChangeLock, ConfirmedLock};
 pub use error::RequestError;

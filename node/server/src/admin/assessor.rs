@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use control::assessment::{Assessment, Change, Reconfiguration, assess, may_affect};
+use control::assessment::{Assessment, Change, Reconfiguration, Removal, assess, may_affect};
 use control::view::{ClusterView, DEFAULT_KEYSPACE, LogView};
-use engine::requests::{AssessmentFuture, ChangeAssessor, LockFuture, RequestError};
+use engine::requests::{AssessmentFuture, ChangeAssessor, LockFuture, ReleaseFuture, RequestError};
 use paxos::{ChangeRejection, RejectionReason};
 use quorum::{Configuration, Member, NodeId};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 use transport::PeerAddress;
 
-use super::change_lock;
+use super::{change_lock, release};
 use crate::cluster_logs::{ClusterLogs, ViewError};
 
 /// How long a member has to respond at its peer address. It leaves time for the change within etcdctl's timeout.
@@ -32,6 +32,10 @@ impl ChangeAssessor for ClusterAssessor {
 
     fn assess(&self, change: Change) -> AssessmentFuture<'_> {
         Box::pin(self.poll_and_assess(change))
+    }
+
+    fn wait_for_release(&self, removal: Removal) -> ReleaseFuture<'_> {
+        Box::pin(release::wait_for_release(&self.0, removal))
     }
 }
 

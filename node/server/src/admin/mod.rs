@@ -8,6 +8,7 @@ pub(crate) mod change_lock;
 pub(crate) mod keyspaces;
 pub(crate) mod leadership;
 pub(crate) mod reconfigure;
+mod release;
 pub(crate) mod removal;
 pub(crate) mod revocations;
 pub(crate) mod rollback;

@@ -7,7 +7,7 @@ use serde_json::json;
 use tonic::Code;
 
 use super::super::{get_with_retry, put_with_retry};
-use super::Regions;
+use super::{Regions, orders_at};
 use crate::support::admin::{run_failing, run_ok, run_until, synod, words};
 use crate::support::put;
 
@@ -51,6 +51,36 @@ async fn etcd_removes_a_node_only_when_its_machine_may_be_destroyed() {
     regions.cluster.members.remove(2).kill();
     put_with_retry(&regions.cluster, regions.ports[0], put("later", "w")).await;
     assert_eq!(get_with_retry(&regions.cluster, regions.ports[3], "k").await, "v");
+}
+
+/// M15: through another node, through the removed node itself, and for a node that is down.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn etcd_removal_returns_after_the_keyspaces_have_retired_the_node() {
+    let mut regions = Regions::start(&["us"; 5]).await;
+    for (id, host) in [(5, 0), (4, 3), (3, 0)] {
+        if id == 3 {
+            regions.cluster.members[2].kill();
+        }
+        let cluster = &regions.cluster;
+        let etcd = ClusterClient::new(cluster.members[host].connect().await);
+        let is_removed = async || match etcd.clone().member_remove(MemberRemoveRequest { id }).await {
+            Err(status) if status.code() != Code::NotFound => None,
+            _ => Some(()),
+        };
+        cluster.until("the removal succeeds", is_removed).await;
+
+        if id != 3 {
+            // The leader knows of the retirement first, and the removed node gets no more configurations.
+            let mut is_retired = false;
+            for member in &cluster.members {
+                let orders = orders_at(member).await.expect("it is listed");
+                is_retired |= orders.unretired_epochs.len() <= 1 && !orders.members.contains(&format!("n{id}"));
+            }
+            assert!(is_retired, "orders still has n{id}");
+        }
+        regions.cluster.members.pop().expect("a member").kill();
+    }
+    put_with_retry(&regions.cluster, regions.ports[0], put("k", "v")).await;
 }
 
 /// M15: an election needs n4 until the keyspace has dropped it.
