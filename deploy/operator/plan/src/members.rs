@@ -4,13 +4,12 @@
 //! joined, the operator promotes the learners and sets the quorum system in one change, which Synod assesses as a
 //! whole. It demotes a running member before it removes it, and removes members before it removes their pods.
 
-use quorum::goal::SurvivalGoal;
-use quorum::latency::RoundTrips;
+use control::system_chooser::{ChooserGoal, MemberFitError, SystemChooser};
 use quorum::{Configuration, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 
 use crate::cluster::missing_quorum;
 use crate::planner::Planner;
-use crate::{GoalState, KeyspaceState, Reason, Spec, StatusNote, Step, goal, placement, zones};
+use crate::{KeyspaceState, Reason, Spec, StatusNote, Step, goal, placement, zones};
 
 pub(crate) fn plan(planner: &mut Planner<'_>) {
     scale_to_members(planner);
@@ -220,21 +219,18 @@ fn wanted_members(spec: &Spec, now: &Configuration) -> Result<Vec<Member>, Statu
     Ok(members)
 }
 
-/// Predicts the quorum system that Synod derives for these members. Synod also knows the round trips, so it may prefer
-/// other weights.
-fn derived_system(log: &KeyspaceState, state: &GoalState, members: &[Member]) -> Result<SystemSpec, StatusNote> {
-    if members == log.newest.members() {
-        return Ok(log.newest.spec().clone());
+/// Returns the chooser with which Synod derives the quorum system for other members. Synod also knows the round trips,
+/// so it may prefer other weights.
+fn system_chooser(log: &KeyspaceState) -> SystemChooser {
+    SystemChooser {
+        goal: log.goal.as_ref().map(|goal| ChooserGoal {
+            survive: goal.survive,
+            adapt: goal.adapt,
+            lost: goal.lost.clone(),
+        }),
+        home: log.home.clone(),
+        ..SystemChooser::default()
     }
-    let can_lead = |member: &Member| member.role.leads() && member.region == log.home;
-    let goal = SurvivalGoal {
-        survive: state.survive,
-        home: members.iter().any(can_lead).then(|| log.home.clone()),
-        adapt: state.adapt,
-    };
-    let derive = |lost| goal.derive(members, lost, Some(log.newest.spec()), &RoundTrips::default());
-    let derived = derive(&state.lost).or_else(|_| derive(&[]));
-    derived.map_err(|error| goal::cannot_be_met(&error))
 }
 
 /// Returns the next configuration on the way to the one that the resource requests.
@@ -268,11 +264,17 @@ fn configuration_of(spec: &Spec, log: &KeyspaceState, members: Vec<Member>) -> R
         ))
     };
     let build = |members: Vec<Member>| {
-        let system = match (&log.goal, &spec.quorums.system) {
-            (Some(goal), _) => derived_system(log, goal, &members)?,
-            (None, Some(text)) => SystemSpec::read(text, &members).map_err(|fault| misfit(fault.to_string()))?,
-            (None, None) => now.spec().clone(),
+        let (None, Some(text)) = (&log.goal, &spec.quorums.system) else {
+            return system_chooser(log).with_members(now, members).map_err(|error| match error {
+                MemberFitError::Goal { cause, .. } => goal::cannot_be_met(&cause),
+                MemberFitError::Weights { survive, cause } => misfit(format!(
+                    "the current weights survive the loss of a {survive}, and none for the new members would: {cause}"
+                )),
+                MemberFitError::Invalid(faults) => misfit(faults.to_string()),
+            });
         };
+
+        let system = SystemSpec::read(text, &members).map_err(|fault| misfit(fault.to_string()))?;
         let proposal = Proposal {
             system,
             members,

@@ -19,7 +19,7 @@ impl KeyspaceContext<'_> {
         let (spec, wanted) = (&resource.spec, resource.spec.placement().unwrap_or_default());
         self.check_backup_url(resource, &wanted)?;
         let members = self.members(spec, &wanted.regions)?;
-        self.system(spec, &members)?;
+        self.check_system(spec, &members)?;
         spec.goal().map_or(Ok(()), |goal| check_goal(goal, spec, &members))?;
         Ok(Step::Create)
     }
@@ -63,7 +63,11 @@ impl KeyspaceContext<'_> {
         if spec.survive.is_some() {
             current.check_in_force()?;
         }
-        self.change_system(self.system(spec, &members)?, listed)
+        let differs = (spec.system.as_ref()).is_some_and(|text| !self.follows_system(text, owner, listed));
+        if differs {
+            self.check_system(spec, &members)?;
+        }
+        self.change_system(differs, listed)
     }
 
     /// Returns the next step towards a placement that the keyspace does not have.
@@ -74,7 +78,7 @@ impl KeyspaceContext<'_> {
         if spec.system.is_some() {
             current.check_none("system")?;
         }
-        self.system(spec, &members)?;
+        self.check_system(spec, &members)?;
         spec.goal().map_or(Ok(()), |goal| check_goal(goal, spec, &members))?;
         // The nodes refuse regions that cannot meet the current goal, so in that case the new goal comes first.
         let kept = current.goal().map_or(Ok(()), |goal| check_goal(goal, spec, &members));
@@ -88,13 +92,9 @@ impl KeyspaceContext<'_> {
         }
     }
 
-    /// Plans the change to the `wanted` quorum system, and otherwise reports pending membership changes.
-    fn change_system(&self, wanted: Option<SystemSpec>, listed: &KeyspaceListing) -> Result<Option<Step>, StatusNote> {
+    /// Plans the change of a quorum system that `differs`, and otherwise reports pending membership changes.
+    fn change_system(&self, differs: bool, listed: &KeyspaceListing) -> Result<Option<Step>, StatusNote> {
         let log = self.log(&listed.name);
-        let differs = wanted.is_some_and(|wanted| match log {
-            Some(log) => wanted != *log.newest.spec(),
-            None => wanted.to_string() != listed.quorum_system,
-        });
         match &listed.following {
             following if differs && (following.is_none() || listed.blocked) => match log {
                 Some(_) => Ok(Some(Step::Reconfigure)),
@@ -141,9 +141,9 @@ impl KeyspaceContext<'_> {
     }
 
     /// Parses the resource's quorum system, and validates it against the keyspace's members.
-    fn system(&self, spec: &Spec, members: &[Member]) -> Result<Option<SystemSpec>, StatusNote> {
+    fn check_system(&self, spec: &Spec, members: &[Member]) -> Result<(), StatusNote> {
         let (Some(text), cluster) = (&spec.system, &self.synod.default.newest) else {
-            return Ok(None);
+            return Ok(());
         };
         let misfit = |reason: String| {
             StatusNote::needs_decision(format!(
@@ -156,10 +156,10 @@ impl KeyspaceContext<'_> {
             members: members.to_vec(),
             ..cluster.proposal().clone()
         };
-        let wanted = cluster
+        cluster
             .followed_by(proposal)
             .map_err(|faults| misfit(faults.to_string()))?;
-        Ok(Some(wanted.spec().clone()))
+        Ok(())
     }
 }
 

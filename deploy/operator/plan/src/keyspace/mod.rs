@@ -7,6 +7,7 @@
 
 mod change;
 mod size_limit;
+mod system;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +19,7 @@ use crate::goal::CurrentGoal;
 use crate::health::{self, Condition};
 use crate::{ClusterState, GoalState, KeyspaceState, PlacementSpec, PlacementState, Reason, StatusNote};
 pub use size_limit::{SizeLimit, SizeLimitError};
+use system::AppliedSystem;
 
 /// The desired state of a keyspace.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -165,6 +167,9 @@ pub struct Owner {
     /// The requested home and quorum system, for each region that has a resource.
     #[serde(rename = "wishes")]
     requests: BTreeMap<String, (String, Option<String>)>,
+    /// The quorum system that all regions request, once the keyspace has had it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    applied_system: Option<AppliedSystem>,
     /// The requested survival goal, for each region whose resource has one.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     goals: BTreeMap<String, SurvivalGoal>,
@@ -470,6 +475,9 @@ impl KeyspaceContext<'_> {
         let had_placement = !owner.requests.is_empty() && owner.applied_placement == placement;
         let limit = resource.spec.size_limit.map(|limit| limit.0);
         let had_limit = !owner.requests.is_empty() && owner.applied_size_limit == limit;
+        if owner.requests.is_empty() {
+            owner.applied_system = None;
+        }
         set_request(&mut owner.size_limits, self.region, limit);
         owner.requests.insert(self.region.to_owned(), request);
         set_request(&mut owner.goals, self.region, goal.clone());
@@ -477,6 +485,8 @@ impl KeyspaceContext<'_> {
         // Regions that disagree would overwrite each other's record.
         if let (None, Some(listed)) = (owner.differing_region(self.region), self.find(&resource.name)) {
             owner.applied_placement = placement.filter(|wanted| had_placement || wanted.matches(listed));
+            let (system, recorded) = (resource.spec.system.as_deref(), owner.applied_system.take());
+            owner.applied_system = system.and_then(|text| self.applied_system(text, recorded, listed));
             if let Some(current) = self.current_goal(listed) {
                 owner.applied_goal = current.applied(goal, had_goal);
                 owner.applied_size_limit =

@@ -1,5 +1,6 @@
 //! `SynodKeyspace`s in several regions and namespaces.
 
+use control::system_chooser::SystemChooser;
 use plan::keyspace::{KeyspaceContext, KeyspaceListing, Owners, Resource, SecretSpec, Spec, Step, WhenDeleted, plan};
 use plan::{ClusterState, Reason, StatusNote};
 use quorum::goal::Survive;
@@ -132,6 +133,47 @@ fn regions_make_one_keyspace_and_change_it_only_when_they_agree() {
         ),
         ("us", "counts 5/2")
     );
+}
+
+#[test]
+fn a_system_that_the_nodes_have_derived_for_other_voters_is_kept() {
+    // The new voter eu-2 takes the place of ap-1.
+    let grid = "grid 3x2 columns/rows";
+    let before = configuration([2, 2, 2], grid);
+    let members = configuration([1, 3, 2], "majority").members().to_vec();
+    let exchanged = SystemChooser::default().with_members(&before, members).unwrap();
+    assert_ne!(exchanged.spec(), before.spec());
+
+    for (system, derived) in [
+        ("counts 4/3", configuration([1, 1, 1], "majority")),
+        ("counts 4/3", configuration([2, 2, 1], "counts 3/3")),
+        ("counts 4/3", configuration([3, 2, 2], "counts 5/3")),
+        (grid, exchanged),
+    ] {
+        let (mut cluster, mut resource) = (Cluster::new(), resource("shop", WhenDeleted::Keep));
+        resource.spec.system = Some(system.to_owned());
+        cluster.settle("eu", &mut resource).unwrap();
+
+        cluster.synod.default.newest = derived.clone();
+        assert_eq!(
+            plan(&resource, cluster.store("eu")),
+            Ok(None),
+            "before the keyspace follows"
+        );
+        cluster.synod.others[0].newest = derived.clone();
+        cluster.owners = serde_json::from_value(serde_json::to_value(&cluster.owners).unwrap()).unwrap();
+        assert_eq!(plan(&resource, cluster.store("eu")), Ok(None), "{}", derived.spec());
+
+        // The same voters get the same system again.
+        let mut restored = Cluster::new();
+        restored.create("eu");
+        restored.owners = cluster.owners.clone();
+        assert_eq!(plan(&resource, restored.store("eu")), Ok(Some(Step::Reconfigure)));
+
+        resource.spec.system = Some(format!("counts {0}/{0}", derived.members().len()));
+        assert_eq!(cluster.step("eu", &mut resource), Ok(true));
+        assert_eq!(plan(&resource, cluster.store("eu")), Ok(Some(Step::Reconfigure)));
+    }
 }
 
 #[test]
