@@ -1,4 +1,4 @@
-//! Whether a change lets the loss of one node, zone or region lose acknowledged writes.
+//! Predicts whether the core would reject a keyspace's step because no waiver covers it (R7).
 
 use quorum::resilience::FailureDomain;
 use quorum::{ChangeObstacle, Configuration};
@@ -21,28 +21,4 @@ pub(crate) fn unaccepted_risk(
             ChangeObstacle::Risk { domain, .. } if !is_accepted(domain) => Some(domain),
             _ => None,
         })
-}
-
-/// Returns a warning if, after the change, losing one region could lose acknowledged writes. Returns `None` if there is
-/// no such risk or if it existed before. Also returns `None` if losing a node or a zone would be enough, because the
-/// nodes reject such a change themselves (R7).
-#[must_use]
-pub(crate) fn new_region_risk(before: &Configuration, after: &Configuration) -> Option<String> {
-    let had_risk = !before.hazards_of(FailureDomain::Region).is_empty() || !before.hazards().is_empty();
-    if had_risk || !after.hazards().is_empty() {
-        return None;
-    }
-
-    let hazards: Vec<String> = after
-        .hazards_of(FailureDomain::Region)
-        .iter()
-        .map(ToString::to_string)
-        .collect();
-    if hazards.is_empty() {
-        return None;
-    }
-    Some(format!(
-        "{}. So one region could lose acknowledged writes",
-        hazards.join("; ")
-    ))
 }

@@ -12,6 +12,7 @@
 //! | [`comparison`] | whether the replicas of a log are equal, and which one is repaired |
 //! | [`controller`] | how a leader moves its log to the right members and quorum system |
 //! | [`export`] | whether an exported file would undo later changes |
+//! | [`fatal_failures`] | which nodes, zones and regions a log cannot lose, and which of them a change adds |
 //! | [`leadership`] | how reluctant a node is to lead, and when a leader gives way |
 //! | [`full_disks`] | when members vote on their disk reserves, and when puts are rejected |
 //! | [`permits`] | when a node may stop, and which keyspaces stop with it |
@@ -39,6 +40,7 @@ pub mod comparison;
 pub mod controller;
 mod durability;
 pub mod export;
+pub mod fatal_failures;
 pub mod full_disks;
 pub mod initial_goal;
 pub mod join;

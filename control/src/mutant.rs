@@ -31,6 +31,12 @@ paxos::mutants! {
     ReconfiguredAtTarget = "reconfigured-at-target", "M4";
     /// A keyspace keeps its quorum sizes however few voters are left.
     FragileSizesKept = "fragile-sizes-kept", "M16";
+    /// A change leaves a quorum system that survives less than majorities would, without a warning.
+    FragileSystemUnnamed = "fragile-system-unnamed", "M16";
+    /// A change has no risk if some other node, zone or region was fatal before.
+    FatalFailuresCounted = "fatal-failures-counted", "M17";
+    /// A change that needs no accepted risk does not name the risk that it leaves.
+    RemainingRiskUnnamed = "remaining-risk-unnamed", "M17";
     /// A leader does not publish why its log cannot reach its target.
     BlockerUnpublished = "blocker-unpublished", "M5";
     /// A leader does not adapt to lost nodes until `default` has recorded its last change.

@@ -6,7 +6,7 @@
 mod exchange;
 mod shrinking;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,8 @@ use quorum::{Clause, Configuration, ConfigurationErrors, Incarnation, Member, No
 use storage::machine::Keyspace;
 
 use self::exchange::exchanged_system;
-use crate::durability::{new_region_risk, unaccepted_risk};
+use crate::durability::unaccepted_risk;
+use crate::fatal_failures::adds_only_regional_data_loss;
 use crate::view::LogView;
 
 /// Chooses the quorum system for the next members of one log.
@@ -135,9 +136,10 @@ impl SystemChooser {
             let majority = row.target_configuration_with(present, followed, use_majority)?;
             let is_blocked = unaccepted_risk(row, present, &majority, cluster).is_some();
 
-            // R7 does not cover regions, and a leader also follows changes that nobody assesses, as in a recovery.
-            let risks_region = new_region_risk(present, &majority).and(new_region_risk(&kept, &majority));
-            if is_blocked || risks_region.is_some() {
+            // M17: R7 does not cover regions, and a leader also follows changes that nobody assesses, as in a recovery.
+            let risks_region =
+                adds_only_regional_data_loss(present, &majority) && adds_only_regional_data_loss(&kept, &majority);
+            if is_blocked || risks_region {
                 return Ok(kept);
             }
             Ok(majority)

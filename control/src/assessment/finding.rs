@@ -7,7 +7,7 @@ use quorum::resilience::FailureDomain;
 use quorum::{Configuration, ConfigurationError, NodeId, Phase, Voters};
 use storage::machine::PermitRejection;
 
-use super::{AddedRisk, Risk};
+use super::{AddedRisk, Risk, Warning};
 use crate::system_chooser::MemberFitError;
 
 /// The number of findings that the message of a refusal spells out.
@@ -18,6 +18,8 @@ const MAX_DESCRIBED_FINDINGS: usize = 5;
 pub struct Assessment {
     /// What the logs would lose.
     pub findings: Vec<Finding>,
+    /// The weaknesses that remain, and that need not be accepted.
+    pub warnings: Vec<Warning>,
     /// The configurations that leaders would adopt by themselves as a result of the change.
     pub planned: Vec<PlannedChange>,
 }
@@ -315,8 +317,8 @@ impl FollowError {
                  (synod keyspace place {log} --regions REGIONS)"
             ),
             FollowError::NoSystem(MemberFitError::Goal { survive, cause }) => format!(
-                "they could not meet its goal to survive a {survive}: {cause}. Change or end that goal first \
-                 (synod keyspace goal {log} --help)"
+                "they could not meet its goal to survive a {survive}: {cause}. Add members, or change or end \
+                 that goal first (synod keyspace goal {log} --none)"
             ),
             FollowError::NoSystem(MemberFitError::Weights { survive, cause }) => format!(
                 "no weights for them survive the loss of a {survive}: {cause}. Choose another quorum system first \
@@ -349,7 +351,7 @@ impl Refusal {
     #[must_use]
     pub fn is_checked_by_leader(&self, log: &str) -> bool {
         self.findings.iter().all(|finding| {
-            finding.log == log && matches!(&finding.problem, Problem::Weakened(added) if added.risk.has_waiver())
+            finding.log == log && matches!(&finding.problem, Problem::Weakened(added) if added.is_checked_by_leader)
         })
     }
 

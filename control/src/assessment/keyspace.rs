@@ -74,6 +74,10 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
         if !subject.log.is_deleted() && !replicas.is_empty() {
             assessment.add(name, Problem::Unconfirmed);
         }
+        // M17: the keyspace follows if it gets a leader after all.
+        if after.error.is_none() {
+            assessment.warn_of_risks(name, [before.end(), after.end()], &[]);
+        }
         return;
     }
 

@@ -90,6 +90,7 @@ impl Subject<'_> {
                  would not"
             ),
             risk: Risk::outage(domain),
+            is_checked_by_leader: false,
         }))
     }
 

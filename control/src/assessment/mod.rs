@@ -7,6 +7,7 @@
 //! | M3: a disk that is replaced does not count, not even for its own replacement | a keyspace waits forever for a vote from a disk that is gone |
 //! | M14: a running node is given up only while its keyspaces are settled | a step needs a replica that never starts |
 //! | M15: etcd's `MemberRemove` counts the node as lost, and waits for its keyspaces | it is destroyed while needed |
+//! | M17: each new fatal failure is a finding or a warning | a second region becomes indispensable unnoticed |
 //!
 //! Callers do not select logs or checks. They only state which risks they accept.
 
@@ -26,6 +27,7 @@ mod risk;
 #[cfg(test)]
 mod tests;
 mod tolerance;
+mod warning;
 
 use std::collections::BTreeSet;
 
@@ -41,9 +43,10 @@ pub use readiness::assess_creation;
 pub use reconfiguration::{adopt_current_region, find_outsider, may_affect};
 pub use release::Removal;
 pub use removal::{LocalReplica, is_complete, logs_needing_node};
-pub use report::{AssessmentReport, FindingReport, FollowingReport};
+pub use report::{AssessmentReport, FindingReport, FollowingReport, WarningReport};
 pub use risk::Risk;
-pub use tolerance::{AddedRisk, added_risks};
+pub use tolerance::{AddedRisk, added_risks, risks_of_new_keyspace};
+pub use warning::Warning;
 
 use crate::view::{ClusterView, LogView};
 

@@ -26,6 +26,7 @@ pub(super) fn assess(subject: &Subject<'_>, change: &Reconfiguration, assessment
     }
 
     subject.compare_tolerance(present, next, survive, assessment);
+    warn_of_following(subject, next, assessment);
 
     let votes = MemberVotes {
         leader: subject.log.leader,
@@ -56,6 +57,22 @@ pub(super) fn assess(subject: &Subject<'_>, change: &Reconfiguration, assessment
         // A node that has left the cluster forwards nothing.
         if removes_forwarder(&subject.view.failed_links, present, next) {
             subject.assess_forwarders(&removed_nodes(present, next).collect(), assessment);
+        }
+    }
+}
+
+/// M17: warns of the risks of the steps with which a keyspace follows the cluster from `next`. They do not prevent the
+/// change, which may be the repair that lets the keyspace follow.
+fn warn_of_following(subject: &Subject<'_>, next: &Configuration, assessment: &mut Assessment) {
+    let Some(row) = &subject.log.row else {
+        return;
+    };
+
+    let chooser = SystemChooser::of(subject.log, &subject.view.round_trips);
+    if let Ok(followed) = chooser.follow(row, next, subject.cluster) {
+        assessment.warn_of_risks(subject.name(), [next, &followed], &[]);
+        if subject.survive().is_none() {
+            assessment.warn_of_fragile_system(subject.name(), [next, &followed]);
         }
     }
 }

@@ -186,8 +186,8 @@ impl<'a> Subject<'a> {
         self.log.goal.as_ref().map(|goal| goal.survive)
     }
 
-    /// Adds the risks that `after` has and `before` has not. `survive` is the log's goal afterwards. The goal to
-    /// survive a zone includes the decision not to survive a region.
+    /// M17: adds the risks that `after` has and `before` has not. `survive` is the log's goal afterwards. The goal to
+    /// survive a zone includes the decision not to survive a region, so that is only a warning.
     pub(super) fn compare_tolerance(
         &self,
         before: &Configuration,
@@ -199,13 +199,19 @@ impl<'a> Subject<'a> {
         let nodes = self.members().map(|member| member.node);
         let down: Vec<NodeId> = nodes.filter(|node| !voting.contains(node)).collect();
 
-        let weakened = added_risks(before, after, &down).into_iter().map(Problem::Weakened);
-        for problem in weakened.chain(self.find_link_problem(before, after)) {
-            let is_regional =
-                matches!(&problem, Problem::Weakened(added) if added.risk.is_accepted(&[Risk::OneRegion]));
-            if survive != Some(Survive::Zone) || !is_regional {
-                assessment.add(self.name(), problem);
-            }
+        let is_open = |risk: Risk| survive != Some(Survive::Zone) || !risk.is_accepted(&[Risk::OneRegion]);
+        let mut added = added_risks(before, after, &down);
+        added.retain(|added| is_open(added.risk));
+
+        assessment.warn_of_risks(self.name(), [before, after], &added);
+        if survive.is_none() {
+            assessment.warn_of_fragile_system(self.name(), [before, after]);
+        }
+
+        let mut link_problem = self.find_link_problem(before, after);
+        link_problem.take_if(|problem| matches!(problem, Problem::Weakened(added) if !is_open(added.risk)));
+        for problem in added.into_iter().map(Problem::Weakened).chain(link_problem) {
+            assessment.add(self.name(), problem);
         }
     }
 }

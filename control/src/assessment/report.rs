@@ -10,6 +10,9 @@ use super::{Assessment, Problem, Risk};
 pub struct AssessmentReport {
     /// The findings. One that several keyspaces share is listed once.
     pub findings: Vec<FindingReport>,
+    /// The warnings, grouped in the same way. Nodes of 0.6 send none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<WarningReport>,
     /// The keyspaces whose members would change as a result, grouped by the change.
     pub following: Vec<FollowingReport>,
 }
@@ -25,6 +28,17 @@ pub struct FindingReport {
     pub accept_risk: Option<Risk>,
     /// Whether waiting may resolve the finding.
     pub temporary: bool,
+}
+
+/// A warning, with all keyspaces that have it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WarningReport {
+    /// The names of the keyspaces.
+    pub keyspaces: Vec<String>,
+    /// The description.
+    pub reason: String,
+    /// The name of the risk, if it has one.
+    pub risk: Option<Risk>,
 }
 
 /// A change of members that keyspaces would make.
@@ -58,6 +72,21 @@ impl Assessment {
                     reason,
                     accept_risk: finding.risk(),
                     temporary,
+                }),
+            }
+        }
+
+        for warning in &self.warnings {
+            match report
+                .warnings
+                .iter_mut()
+                .find(|known| known.reason == warning.description)
+            {
+                Some(known) => known.keyspaces.push(warning.log.clone()),
+                None => report.warnings.push(WarningReport {
+                    keyspaces: vec![warning.log.clone()],
+                    reason: warning.description.clone(),
+                    risk: warning.risk,
                 }),
             }
         }

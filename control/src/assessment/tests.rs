@@ -7,6 +7,7 @@ use super::*;
 use crate::mutant::{self, ControlMutant};
 
 mod removal;
+mod warnings;
 
 /// A cluster with one node for each letter, which is its region. Each node has its own zone.
 struct Cluster(ClusterView);

@@ -1,105 +1,144 @@
-//! Compares the fault tolerance of two configurations.
+//! M17: turns the fatal failures that a change adds into risks and warnings.
 //!
-//! The core rejects changes after which losing one disk or one zone could lose acknowledged writes (R7). This module
-//! also checks whether losing one region could, and whether the failure of a single node, zone or region would newly
-//! stop the log. Such configurations are safe, but seldom intended.
+//! The core rejects only the changes that first let a disk or a zone lose acknowledged writes (R7). Other
+//! configurations with a new fatal failure are safe, but seldom intended.
 
-use quorum::resilience::FailureDomain;
-use quorum::{ChangeObstacle, Configuration, NodeId, NodeSet, Phase, QuorumSystem};
+use quorum::resilience::{FailureDomain, FailureUnit};
+use quorum::{ChangeObstacle, Configuration, NodeId, Phase, QuorumSystem};
 
 use super::Risk;
-use crate::durability::new_region_risk;
+use crate::fatal_failures::{Effect, fatal_units, new_data_loss, new_fatal_units};
+use crate::mutant::{ControlMutant, mutated};
 
-/// A risk that a change adds, and that the administrator must accept.
+/// A risk that a change adds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AddedRisk {
     /// The description of the risk.
     pub description: String,
     /// The name under which it is accepted.
     pub risk: Risk,
+    /// Whether the log's leader rejects the change without a waiver (R7).
+    pub is_checked_by_leader: bool,
 }
 
-/// Returns the risks that the change adds. `down` lists the nodes that are unreachable or do not vote.
+/// Returns the risks of a change that the administrator must accept. `down` lists the nodes that are unreachable or do
+/// not vote.
 #[must_use]
 pub fn added_risks(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Vec<AddedRisk> {
-    let mut added_risks = Vec::new();
-    for obstacle in after.obstacles(before) {
-        if let ChangeObstacle::Risk { domain, .. } = &obstacle {
-            added_risks.push(AddedRisk {
-                description: obstacle.to_string(),
-                risk: Risk::data_loss(*domain),
-            });
-        }
-    }
-
-    if let Some(description) = new_region_risk(before, after) {
-        added_risks.push(AddedRisk {
-            description,
-            risk: Risk::OneRegion,
-        });
-    }
-
-    added_risks.extend(outage_risk(before, after, down));
-    added_risks
+    let change = [before, after];
+    // Two voters are the only way from one to three.
+    let adds_second_voter = before.universe().len() == 1 && after.universe().len() == 2;
+    let outage = if adds_second_voter {
+        None
+    } else {
+        outage_risk(change, &failed_and_removed(after, down), |_, _| true)
+    };
+    data_loss_risk(change).into_iter().chain(outage).collect()
 }
 
-/// Finds the smallest failure domain (node, zone or region) whose loss would stop the log after the change but not
-/// before it, and returns the corresponding risk.
-fn outage_risk(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Option<AddedRisk> {
-    // Removing a failed member does not reduce the present availability.
-    let is_leaving = |node: &NodeId| down.contains(node) && after.member(*node).is_none();
-    let indexed = before.members().iter().zip(0_u8..);
-    let remaining: NodeSet = indexed
-        .filter(|(member, _)| !is_leaving(&member.node))
-        .map(|(_, index)| index)
-        .collect();
+/// Returns the risks of a new keyspace that the administrator must accept. It has no earlier configuration, so it
+/// inherits each kind of risk that the `cluster` has, in whichever node, zone or region.
+#[must_use]
+pub fn risks_of_new_keyspace(cluster: &Configuration, keyspace: &Configuration, down: &[NodeId]) -> Vec<AddedRisk> {
+    let change = [cluster, keyspace];
+    let is_new_kind = |domain, effect| fatal_units(cluster, domain, effect).is_empty();
+    let data_loss = FailureDomain::ALL.into_iter().find_map(|domain| {
+        let units = fatal_units(keyspace, domain, Effect::LosesWrites);
+        let is_new = !units.is_empty() && is_new_kind(domain, Effect::LosesWrites);
+        is_new.then(|| describe_data_loss(change, domain, &units))
+    });
+    let outage = outage_risk(change, &failed_and_removed(keyspace, down), is_new_kind);
+    data_loss.into_iter().chain(outage).collect()
+}
 
-    let stops = |domain: FailureDomain| {
-        let mut stopped = Vec::new();
-        for (phase, operations) in [(Phase::One, "elections"), (Phase::Two, "writes")] {
-            let slack_before = before.slack(phase, domain, remaining);
-            let slack_after = after.slack(phase, domain, after.universe());
-            if matches!((slack_before, slack_after), (Ok(Some(1..)), Ok(Some(0) | None))) {
-                stopped.push(operations);
-            }
-        }
-        (!stopped.is_empty()).then(|| (domain, stopped.join(" and ")))
+/// Returns all risks that `after` has and `before` has not while all their voters are up, except those in `named`.
+pub(super) fn remaining_risks(before: &Configuration, after: &Configuration, named: &[AddedRisk]) -> Vec<AddedRisk> {
+    if mutated(ControlMutant::RemainingRiskUnnamed) {
+        return Vec::new();
+    }
+
+    let change = [before, after];
+    let mut outage = outage_risk(change, &[], |_, _| true);
+    outage.take_if(|outage| named.iter().any(|known| known.risk == outage.risk));
+    if let Some(outage) = &mut outage {
+        // The comparison is false for a log that has the risk now because a node is down.
+        outage.description = outage.description.trim_end_matches(COMPARISON).to_owned();
+    }
+
+    let data_loss = data_loss_risk(change).filter(|risk| !named.contains(risk));
+    data_loss.into_iter().chain(outage).collect()
+}
+
+/// The end of the description of an outage.
+const COMPARISON: &str = "; now it would not";
+
+/// Removing a failed member does not reduce the present availability.
+fn failed_and_removed(after: &Configuration, down: &[NodeId]) -> Vec<NodeId> {
+    let down = down.iter().copied();
+    down.filter(|node| after.member(*node).is_none()).collect()
+}
+
+fn data_loss_risk(change: [&Configuration; 2]) -> Option<AddedRisk> {
+    let (domain, units) = new_data_loss(change)?;
+    Some(describe_data_loss(change, domain, &units))
+}
+
+fn describe_data_loss([before, after]: [&Configuration; 2], domain: FailureDomain, units: &[FailureUnit]) -> AddedRisk {
+    let mut hazards = after.hazards_of(domain);
+    hazards.retain(|hazard| units.contains(&hazard.unit));
+    let hazards = Vec::from_iter(hazards.iter().map(ToString::to_string)).join("; ");
+    let unit = match domain {
+        FailureDomain::Node => "disk".to_owned(),
+        FailureDomain::Zone | FailureDomain::Region => domain.to_string(),
     };
 
-    let (domain, what) = FailureDomain::ALL.into_iter().find_map(stops)?;
-    Some(AddedRisk {
-        description: format!(
-            "the loss of one {domain}{} would stop {what}; now it would not",
-            critical_units(after, domain)
-        ),
-        risk: Risk::outage(domain),
-    })
+    let mut obstacles = after.obstacles(before).into_iter();
+    AddedRisk {
+        description: format!("{hazards}. So one {unit} could lose acknowledged writes"),
+        risk: Risk::data_loss(domain),
+        is_checked_by_leader: obstacles.any(|obstacle| matches!(obstacle, ChangeObstacle::Risk { .. })),
+    }
 }
 
-/// Lists the nodes, zones or regions (according to `domain`) whose loss alone would stop the log. Returns an empty
-/// string if they are unknown, or if the loss of any one would stop it.
-fn critical_units(configuration: &Configuration, domain: FailureDomain) -> String {
-    let units = configuration.units(domain);
-    let tolerances = Phase::BOTH.map(|phase| configuration.tolerance(phase, domain));
-
-    let mut fatal: Vec<usize> = Vec::new();
-    for tolerance in tolerances.into_iter().flatten() {
-        for set in tolerance.fatal.into_iter().flatten() {
-            if let [unit] = set[..]
-                && !fatal.contains(&unit)
-            {
-                fatal.push(unit);
+/// Returns the risk of the smallest domain in which the loss of another unit would stop the log. That risk covers the
+/// larger domains. Only the effects that `is_compared` selects count.
+fn outage_risk(
+    change: [&Configuration; 2],
+    failed: &[NodeId],
+    is_compared: impl Fn(FailureDomain, Effect) -> bool,
+) -> Option<AddedRisk> {
+    let [_, after] = change;
+    FailureDomain::ALL.into_iter().find_map(|domain| {
+        let mut stopped = Vec::new();
+        let mut fatal = Vec::new();
+        for (phase, operations) in [(Phase::One, "elections"), (Phase::Two, "writes")] {
+            let effect = Effect::Stops(phase);
+            let units = new_fatal_units(change, failed, domain, effect);
+            if !units.is_empty() && is_compared(domain, effect) {
+                stopped.push(operations);
+                fatal.extend(units);
             }
         }
-    }
+        if stopped.is_empty() {
+            return None;
+        }
 
-    fatal.sort_unstable();
-    if fatal.is_empty() || fatal.len() == units.len() {
-        return String::new();
-    }
+        let all = after.units(domain);
+        let names = all.iter().filter(|unit| fatal.contains(unit));
+        let names = Vec::from_iter(names.map(|unit| unit.name.as_str()));
+        let which = if names.len() == all.len() {
+            String::new()
+        } else {
+            format!(" ({})", names.join(" or "))
+        };
 
-    let names: Vec<&str> = fatal.iter().map(|unit| units[*unit].name.as_str()).collect();
-    format!(" ({})", names.join(" or "))
+        let stopped = stopped.join(" and ");
+        Some(AddedRisk {
+            description: format!("the loss of one {domain}{which} would stop {stopped}{COMPARISON}"),
+            risk: Risk::outage(domain),
+            is_checked_by_leader: false,
+        })
+    })
 }
 
 #[cfg(test)]
@@ -169,6 +208,24 @@ mod tests {
         assert_eq!(found[0].risk.name(), "one-region-stops");
         let even = cluster(2, "majority", &["us", "us", "eu", "eu", "ap", "ap"]);
         assert_eq!(names(&before, &even, &[]), Vec::<&str>::new());
+    }
+
+    #[test]
+    fn a_new_keyspace_inherits_the_kinds_of_risks_that_the_cluster_has() {
+        let two_regions = cluster(1, "majority", &["us", "us", "us", "eu", "eu"]);
+        let in_eu = cluster(
+            2,
+            "weighted 5/5 of (1, 2, 3, 4=3, 5=3)",
+            &["us", "us", "us", "eu", "eu"],
+        );
+        assert_eq!(risks_of_new_keyspace(&two_regions, &in_eu, &[]), []);
+        assert_eq!(names(&two_regions, &in_eu, &[]), ["one-region", "one-region-stops"]);
+
+        let (three_regions, fast) = (cluster(1, "majority", &FIVE), cluster(2, "counts 4/2", &FIVE));
+        assert_eq!(
+            risks_of_new_keyspace(&three_regions, &fast, &[]),
+            added_risks(&three_regions, &fast, &[])
+        );
     }
 
     #[test]

@@ -6,7 +6,7 @@ use quorum::{Configuration, Member, NodeId, Proposal, Role, SystemSpec};
 use serde::{Deserialize, Serialize};
 
 use super::record::{LogRecord, RecoveryRecord};
-use crate::durability::new_region_risk;
+use crate::fatal_failures::adds_only_regional_data_loss;
 use crate::system_chooser::SystemChooser;
 
 /// What recoveries have changed in the configuration of one log, directly or because it follows `default`.
@@ -128,7 +128,7 @@ impl RecoveryRecord {
 
         // A new home does not accept a risk that the earlier system was free of.
         let has_moved = changes.home.as_ref().is_some_and(|recorded| recorded != home);
-        let adds_risk = |kept: Configuration| new_region_risk(&earlier, &kept).is_some();
+        let adds_risk = |kept: Configuration| adds_only_regional_data_loss(&earlier, &kept);
         if has_moved && !chooser.with_members(present, members.to_vec()).is_ok_and(adds_risk) {
             return None;
         }

@@ -8,7 +8,7 @@ const SIX: &str = "us eu ap us eu ap";
 
 /// Returns a configuration with the members `n1`, `n2`, …. Each word of `places` is a region, with a trailing `?` for a
 /// learner, or `-` for an unused number. Each node has its own zone, unless the word is `REGION:ZONE`.
-pub(super) fn cluster(system: &str, places: &str) -> Configuration {
+pub(crate) fn cluster(system: &str, places: &str) -> Configuration {
     let mut text = format!("system = \"{system}\"\n");
     for (node, word) in (1..).zip(places.split(' ')).filter(|(_, word)| *word != "-") {
         let role = if word.ends_with('?') { "learner" } else { "voter" };

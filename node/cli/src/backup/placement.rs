@@ -15,6 +15,7 @@ use client::admin::import::ImportStepSender;
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::placement::{allows, describe_regions};
+use control::assessment::Assessment;
 use quorum::{Configuration, Proposal};
 use settings::keyspace::{DEFAULT, check_name};
 use storage::machine::CopyProgress;
@@ -279,12 +280,13 @@ impl RestorePlacement {
             } else {
                 &self.accept
             };
+            let down = Availability::evaluate(live).unavailable();
             let comparison = ConfigComparison {
                 before,
                 after: &after,
                 round_trips: &live.round_trips(),
-                down: &Availability::evaluate(live).unavailable(),
-                assessment: None,
+                down: &down,
+                assessment: Some(&Assessment::of_new_keyspace(name, before, &after, &down).report(name)),
                 accept,
             };
             check_risks(&comparison, false)?;

@@ -7,7 +7,7 @@ use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::placement::{allows, describe_regions};
 use client::survey::region::commits_alone;
-use control::assessment::added_risks;
+use control::assessment::{Assessment, risks_of_new_keyspace};
 use quorum::goal::{SurvivalGoal, Survive};
 use quorum::latency::RoundTrips;
 use quorum::planner::{plan_durable_for_home, plan_for_home};
@@ -315,12 +315,14 @@ impl<'a> KeyspaceSpec<'a> {
     /// Prints the configuration next to that of `default`, and fails if it has risks that are not accepted.
     fn preview(&self, live: &ClusterStatus, wanted: &Configuration, home: &str) -> Result<()> {
         let round_trips = live.round_trips();
+        let down = Availability::evaluate(live).unavailable();
+        let assessment = Assessment::of_new_keyspace(self.name, live.newest(), wanted, &down).report(self.name);
         let comparison = ConfigComparison {
             before: live.newest(),
             after: wanted,
             round_trips: &round_trips,
-            down: &Availability::evaluate(live).unavailable(),
-            assessment: None,
+            down: &down,
+            assessment: Some(&assessment),
             accept: self.accept,
         };
         self.print("info", comparison.table_with_titles(["default", self.name]).trim_end());
@@ -360,7 +362,7 @@ fn describe_alternative(
     round_trips: &RoundTrips,
 ) -> Option<String> {
     let options = |other: &Configuration| {
-        let risks = added_risks(cluster, other, &[]);
+        let risks = risks_of_new_keyspace(cluster, other, &[]);
         let risks = Vec::from_iter(risks.iter().map(|added| format!(" --accept-risk {}", added.risk)));
         format!("--system '{}'{}", other.spec(), risks.concat())
     };

@@ -1,5 +1,6 @@
 //! `synod keyspace goal`. `create` and `move` also use this code for keyspaces with a goal.
 
+use std::slice;
 use std::time::{Duration, Instant};
 
 use admin_api::keyspaces::KeyspaceRequest;
@@ -22,6 +23,7 @@ use crate::keyspace_client::{AdminTarget, KeyspaceClient, end_goal_request};
 use crate::output::{print_step, print_step_with};
 use crate::quorum::apply::check_risks;
 use crate::quorum::comparison::ConfigComparison;
+use crate::quorum::outcome;
 use crate::risk::{RiskKind, UnacceptedRisksError};
 
 /// How long a command waits for the leader to put the goal in force.
@@ -100,7 +102,11 @@ impl GoalArgs {
                 accept: &self.accept,
                 dry_run: self.dry_run,
             };
-            return request.run(&nodes);
+            request.run(&nodes)?;
+            if !self.dry_run {
+                outcome::print_keyspaces(&nodes.admin, slice::from_ref(&self.name));
+            }
+            return Ok(());
         }
         if self.none {
             nodes.send(&end_goal_request(name, true))?;
@@ -131,6 +137,9 @@ impl GoalArgs {
             let text =
                 format!("WARNING: the weights stay adapted to the loss of {lost}; `synod quorum apply` changes them");
             print_step("warning", &text);
+        }
+        if !self.dry_run {
+            outcome::print_keyspaces(&nodes.admin, slice::from_ref(&self.name));
         }
         Ok(())
     }
@@ -218,6 +227,7 @@ impl GoalRequest<'_> {
                           home change. Losing it could then lose acknowledged writes"
                     .to_owned(),
             risk: Risk::OneRegion,
+            is_checked_by_leader: false,
         };
         // If `after` has the risk, the comparison has reported it.
         let is_known = live.most_current().accepts_region_risk() || has_risk(live.newest()) || has_risk(after);

@@ -14,6 +14,7 @@ mod regions;
 mod usage;
 
 use std::process::ExitCode;
+use std::slice;
 
 use admin_api::keyspaces::{DeletionRisk, KeyspaceRequest};
 use anyhow::Result;
@@ -26,6 +27,7 @@ use settings::keyspace::check_name;
 
 use crate::keyspace_client::AdminTarget;
 use crate::output::{exit_code, invalid_usage, print_step};
+use crate::quorum::outcome;
 use client_ca::ClientCaArgs;
 use compare::CompareArgs;
 use create::CreateArgs;
@@ -170,6 +172,7 @@ impl MoveArgs {
         } else if nodes.find(&self.name).is_some_and(|shown| shown.goal.is_some()) {
             goal::wait_until_in_force(&nodes, &self.name, |status, _| status.home == self.home)?;
         }
+        outcome::print_keyspaces(&nodes.admin, slice::from_ref(&self.name));
         Ok(())
     }
 }

@@ -3,6 +3,7 @@
 //! The nodes carry out the move. The command only stores the placement and watches, so it is safe to interrupt.
 
 use std::collections::BTreeSet;
+use std::slice;
 use std::time::{Duration, Instant};
 
 use admin_api::keyspaces::KeyspaceRequest;
@@ -26,6 +27,7 @@ use crate::output::{is_json, print_step, print_step_with};
 use crate::quorum::apply::check_risks;
 use crate::quorum::comparison::ConfigComparison;
 use crate::quorum::membership::MembershipTracker;
+use crate::quorum::outcome;
 use crate::risk::RiskKind;
 
 /// How often the command checks the progress of the move.
@@ -124,6 +126,7 @@ impl PlaceArgs {
         print_step("info", &nodes.wait_for_leader(name, self.home.as_deref())?);
         let placed = watcher.wait_until_erased(ERASE_TIMEOUT.min(self.wait))?;
         watcher.print_placed(&placed);
+        outcome::print_keyspaces(&watcher.live.known_endpoints(&nodes.admin), slice::from_ref(&self.name));
         Ok(())
     }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use base::text;
 use clap::Args;
+use client::admin::AdminClient;
 use client::survey::admin::{AdminCredentials, keyspace_of};
 use client::survey::cluster_status::Endpoints;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
@@ -357,8 +358,11 @@ impl ConfigurationChange<'_> {
         };
         way.run_removing(before, live.previous().as_ref().unwrap_or(before), after, self.removed)?;
 
-        // Programs read the last step of the JSON output, such as `may_switch_off`.
-        if !is_json() && outcome::changes_quorums(before, after) {
+        // A command that resumes a change has no assessment, and so does not know which keyspaces have followed.
+        let is_resumed = before.is_same(after);
+        if is_resumed && keyspace_of(&live.nodes[0].0).is_none() {
+            outcome::print_all(way.polled, &mut AdminClient::new(way.polled, &options.credentials));
+        } else if is_resumed || outcome::changes_quorums(before, after) {
             outcome::print(way.polled, &following);
         }
         Ok(())

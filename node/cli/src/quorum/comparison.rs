@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use control::assessment::{AssessmentReport, FindingReport, FollowingReport, added_risks};
+use control::assessment::{AssessmentReport, FindingReport, FollowingReport, WarningReport, added_risks};
 use quorum::latency::{LatencyPrediction, RoundTrips};
 use quorum::resilience::FailureDomain;
 use quorum::{ChangeObstacle, Configuration, NodeId, Phase, QuorumSystem};
@@ -134,7 +134,22 @@ impl ConfigComparison<'_> {
                 None => writeln!(out, "REFUSED: {text}")?,
             }
         }
+        for WarningReport {
+            keyspaces,
+            reason,
+            risk,
+        } in self.warnings()
+        {
+            writeln!(out, "WARNING: {reason}{}", describe_keyspaces(keyspaces))?;
+            if let Some(risk) = risk {
+                writeln!(out, "         risk: {risk}")?;
+            }
+        }
         Ok(())
+    }
+
+    fn warnings(&self) -> &[WarningReport] {
+        self.assessment.map_or(&[], |assessment| &assessment.warnings)
     }
 
     /// Returns the obstacles that `--accept-risk` cannot override. New voters are not among them, because they join as
@@ -238,6 +253,7 @@ impl ConfigComparison<'_> {
             "must_catch_up": self.new_voter_names(),
             "obstacles": hard_obstacles.chain(findings.iter().filter(|it| !it.temporary).map(to_json)).collect::<Vec<_>>(),
             "waits_for": findings.iter().filter(|it| it.temporary).map(to_json).collect::<Vec<_>>(),
+            "warnings": self.warnings(),
             "following": self.following(),
             "advice": Advice::find_all(&reasons.join("\n")),
         })

@@ -11,7 +11,7 @@ pub(crate) mod learners;
 mod lost_voters;
 pub(crate) mod membership;
 mod origin;
-mod outcome;
+pub(crate) mod outcome;
 mod plan;
 mod plan_table;
 pub(crate) mod read_modes;

@@ -2,13 +2,16 @@
 
 use std::thread;
 
+use client::admin::{AdminClient, calls};
 use client::survey::admin::{in_keyspace, keyspace_of};
+use control::fatal_failures::{Effect, fatal_units};
 use control::verdict::{Tolerance, ToleranceCache};
-use quorum::resilience::FailureDomain;
-use quorum::{Configuration, QuorumSystem};
+use quorum::resilience::{FailureDomain, FailureUnit};
+use quorum::{Configuration, Phase, QuorumSystem};
 use settings::keyspace::DEFAULT;
 
 use super::cluster_status::{ClusterStatus, Endpoints};
+use crate::output::is_json;
 
 /// How many keyspaces are queried at the same time.
 const MAX_CONCURRENT_QUERIES: usize = 8;
@@ -20,6 +23,10 @@ struct Outcome {
     voters: usize,
     /// The failures that it survives with all voters up; `None` if there are too many combinations to count.
     tolerance: Option<Tolerance>,
+    /// M17: the nodes, zones and regions whose loss alone stops it.
+    stops_without: Vec<String>,
+    /// Those whose loss can lose acknowledged writes.
+    loses_writes_with: Vec<String>,
 }
 
 /// Returns whether a change affects the quorums, or the failures that they survive.
@@ -31,24 +38,56 @@ pub(super) fn changes_quorums(before: &Configuration, after: &Configuration) -> 
     before.spec() != after.spec() || voters(before) != voters(after)
 }
 
-/// Prints what the keyspace at `nodes` and the `following` ones have now. The change has succeeded already, so a
-/// keyspace that does not respond causes only a warning.
+/// Prints what the keyspace at `nodes` and the `following` ones have now.
 pub(super) fn print(nodes: &Endpoints, following: &[String]) {
+    let addressed = nodes.endpoints.first().and_then(|endpoint| keyspace_of(endpoint));
+    let mut names = vec![addressed.unwrap_or(DEFAULT).to_owned()];
+    names.extend_from_slice(following);
+    print_keyspaces(nodes, &names);
+}
+
+/// Prints what all keyspaces that are not deleted have now, for a command that cannot tell which ones have changed.
+pub(crate) fn print_all(nodes: &Endpoints, client: &mut AdminClient) {
+    if is_json() {
+        return;
+    }
+
+    match client.send(&calls::list_keyspaces()) {
+        Ok(listed) => {
+            let others = listed
+                .into_iter()
+                .filter(|it| it.deleted.is_none() && it.name != DEFAULT);
+            let names = [DEFAULT.to_owned()].into_iter().chain(others.map(|it| it.name));
+            print_keyspaces(nodes, &Vec::from_iter(names));
+        }
+        Err(error) => eprintln!("warning: the change is complete, but its result is not shown: {error}"),
+    }
+}
+
+/// Prints what these keyspaces have now. The change has succeeded already, so a keyspace that does not respond causes
+/// only a warning.
+pub(crate) fn print_keyspaces(nodes: &Endpoints, keyspaces: &[String]) {
+    // Programs read the last step of the JSON output, such as `may_switch_off`.
+    if is_json() {
+        return;
+    }
+
     let live = match ClusterStatus::fetch(nodes) {
         Ok(live) => live,
         Err(error) => return eprintln!("warning: the change is complete, but its result is not shown: {error}"),
     };
 
     let addressed = keyspace_of(&live.nodes[0].0).unwrap_or(DEFAULT);
-    let mut configurations = vec![(addressed, live.newest().clone())];
-    for names in following.chunks(MAX_CONCURRENT_QUERIES) {
+    let (own, others): (Vec<&String>, Vec<&String>) = keyspaces.iter().partition(|name| *name == addressed);
+    let mut configurations = Vec::from_iter(own.iter().map(|_| (addressed, live.newest().clone())));
+    for names in others.chunks(MAX_CONCURRENT_QUERIES) {
         thread::scope(|scope| {
             let queries = names
                 .iter()
                 .map(|name| scope.spawn(|| fetch_newest(&live, nodes, name)));
             for (name, query) in names.iter().zip(Vec::from_iter(queries)) {
                 match query.join().ok().flatten() {
-                    Some(configuration) => configurations.push((name, configuration)),
+                    Some(configuration) => configurations.push((name.as_str(), configuration)),
                     None => eprintln!("warning: no replica of the keyspace {name} has reported its quorum system"),
                 }
             }
@@ -79,6 +118,8 @@ fn group<'a>(configurations: &[(&'a str, Configuration)]) -> Vec<(Outcome, Vec<&
             system: configuration.spec().to_string(),
             voters: configuration.universe().len(),
             tolerance: tolerances.with_all_voters(configuration),
+            stops_without: name_fatal_units(configuration, &Phase::BOTH.map(Effect::Stops)),
+            loses_writes_with: name_fatal_units(configuration, &[Effect::LosesWrites]),
         };
         match groups.iter_mut().find(|(known, _)| *known == outcome) {
             Some((_, names)) => names.push(name),
@@ -88,17 +129,47 @@ fn group<'a>(configurations: &[(&'a str, Configuration)]) -> Vec<(Outcome, Vec<&
     groups
 }
 
+/// Names the units whose loss has one of the `effects`, except those that contain a smaller unit with such an effect.
+/// A zone that is a whole region is named as the region.
+fn name_fatal_units(configuration: &Configuration, effects: &[Effect]) -> Vec<String> {
+    let mut found: Vec<(FailureDomain, FailureUnit)> = Vec::new();
+    for domain in FailureDomain::ALL {
+        for unit in effects
+            .iter()
+            .flat_map(|effect| fatal_units(configuration, domain, *effect))
+        {
+            let is_same_zone = |(smaller, known): &&mut (FailureDomain, FailureUnit)| {
+                *smaller == FailureDomain::Zone && known.members == unit.members
+            };
+            if let Some(zone) = found.iter_mut().find(is_same_zone) {
+                *zone = (domain, unit);
+            } else if found.iter().all(|(_, known)| known.members.is_disjoint(unit.members)) {
+                found.push((domain, unit));
+            }
+        }
+    }
+    Vec::from_iter(found.iter().map(|(domain, unit)| format!("{domain} {}", unit.name)))
+}
+
 impl Outcome {
     fn describe(&self, keyspaces: &[&str]) -> String {
         let verb = if keyspaces.len() == 1 { "has" } else { "have" };
         let plural = if self.voters == 1 { "" } else { "s" };
         let Outcome { system, voters, .. } = self;
-        let text = format!("{} now {verb} {system} on {voters} voter{plural}", keyspaces.join(", "));
-
-        match self.tolerance {
-            Some(tolerance) => format!("{text}, which {}", describe_tolerance(tolerance)),
-            None => text,
+        let mut text = format!("{} now {verb} {system} on {voters} voter{plural}", keyspaces.join(", "));
+        if let Some(tolerance) = self.tolerance {
+            text += &format!(", which {}", describe_tolerance(tolerance));
         }
+
+        for (consequence, units) in [
+            ("stops without", &self.stops_without),
+            ("can lose acknowledged writes with", &self.loses_writes_with),
+        ] {
+            if !units.is_empty() {
+                text += &format!("\n  it {consequence} {}", units.join(" or "));
+            }
+        }
+        text
     }
 }
 
@@ -140,8 +211,10 @@ mod tests {
                 "default, users now have majority on 6 voters, which survives the loss of any 2 nodes or 2 zones or \
                  1 region",
                 "orders now has counts 5/2 on 6 voters, which survives the loss of any 1 node or 1 zone, but not of \
-                 every region",
-                "mail now has majority on 1 voter, which the loss of one node can stop",
+                 every region\n  it stops without region us or region eu or region ap\
+                 \n  it can lose acknowledged writes with region us or region eu or region ap",
+                "mail now has majority on 1 voter, which the loss of one node can stop\n  it stops without node n1\
+                 \n  it can lose acknowledged writes with node n1",
             ]
         );
     }

@@ -10,8 +10,10 @@ use tabled::builder::Builder;
 use tabled::settings::Style;
 
 use crate::output::{fail, print_result_with_advice};
+use crate::quorum::cluster_status::Endpoints;
+use crate::quorum::outcome;
 
-pub(super) fn run(mut client: AdminClient, request: &RecoverRequest) -> ExitCode {
+pub(super) fn run(mut client: AdminClient, nodes: &Endpoints, request: &RecoverRequest) -> ExitCode {
     let response = match client.send(&calls::recover(request)) {
         Ok(response) => response,
         Err(error) => return fail("recover", error),
@@ -22,6 +24,13 @@ pub(super) fn run(mut client: AdminClient, request: &RecoverRequest) -> ExitCode
         next_steps(request, &response),
     ];
     print_result_with_advice(lines.concat().join("\n"), &response);
+    if !request.dry_run && response.id.is_some() {
+        let running = response.keyspaces.iter().filter(|keyspace| {
+            !keyspace.deleted && keyspace.problem.is_none() && keyspace.verdict.risk() != Some(RecoveryRisk::NoQuorum)
+        });
+        outcome::print_keyspaces(nodes, &Vec::from_iter(running.map(|keyspace| keyspace.name.clone())));
+    }
+
     let mut code = ExitCode::SUCCESS;
     for keyspace in &response.keyspaces {
         if let Some(problem) = &keyspace.problem {

@@ -145,7 +145,10 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
                 nodes: arguments.rejoin.clone(),
                 keep_quorums: arguments.keep_quorums,
             };
-            exit_code("recover", rejoin::run(client(), &request, arguments.wait))
+            exit_code(
+                "recover",
+                rejoin::run(client(), &arguments.admin, &request, arguments.wait),
+            )
         }
         None if !arguments.yes && !arguments.dry_run => invalid_usage(
             "recover",
@@ -159,7 +162,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
                 accept: accept.collect(),
                 dry_run: arguments.dry_run,
             };
-            lost::run(client(), &request)
+            lost::run(client(), &arguments.admin, &request)
         }
     }
 }

@@ -7,12 +7,14 @@ use anyhow::{Result, ensure};
 use client::admin::{AdminClient, calls};
 
 use crate::output::print_result;
+use crate::quorum::cluster_status::Endpoints;
+use crate::quorum::outcome;
 
 /// The bounds of the pause between two requests. It grows with the wait, because each request polls all keyspaces.
 const MIN_PAUSE: Duration = Duration::from_millis(300);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
-pub(super) fn run(mut client: AdminClient, request: &RejoinRequest, wait: Duration) -> Result<()> {
+pub(super) fn run(mut client: AdminClient, nodes: &Endpoints, request: &RejoinRequest, wait: Duration) -> Result<()> {
     let call = calls::rejoin(request);
     let (begun, mut shown) = (Instant::now(), Vec::new());
     let response = loop {
@@ -44,5 +46,6 @@ pub(super) fn run(mut client: AdminClient, request: &RejoinRequest, wait: Durati
         );
     }
     print_result(format!("Rejoined: {}. {rest}", request.nodes.join(", ")), &response);
+    outcome::print_all(nodes, &mut client);
     Ok(())
 }

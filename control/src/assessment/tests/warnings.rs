@@ -1,0 +1,94 @@
+use super::*;
+
+fn warnings(assessment: &Assessment) -> String {
+    let describe = |warning: &Warning| format!("{} {}", warning.log, warning.risk.map_or("fragile", Risk::name));
+    Vec::from_iter(assessment.warnings.iter().map(describe)).join(", ")
+}
+
+fn set_system(system: &str) -> impl Fn(&mut Proposal) {
+    move |proposal| proposal.system = system.parse().expect("a system")
+}
+
+#[test]
+fn a_second_indispensable_region_is_a_risk_in_every_keyspace() {
+    let cluster = Cluster::new("aaabbb").after(set_role(6, Role::Learner));
+    let cluster = cluster.with_orders("ab");
+    assert_kills(
+        &[ControlMutant::FatalFailuresCounted],
+        || cluster.risks(set_role(6, Role::Voter)),
+        "default one-region-stops, orders one-region-stops",
+    );
+}
+
+#[test]
+fn the_removal_of_a_failed_node_names_the_risk_that_remains() {
+    let cluster = Cluster::new("abc").with_orders("abc").down(3);
+    assert_eq!(cluster.risks(remove(3)), "");
+    assert_kills(
+        &[ControlMutant::RemainingRiskUnnamed],
+        || warnings(&cluster.assess(remove(3))),
+        "default one-node-stops, orders one-node-stops",
+    );
+
+    let report = cluster.assess(remove(3)).report("default");
+    assert_eq!(report.warnings[0].keyspaces, ["default", "orders"]);
+    assert_eq!(
+        report.warnings[0].reason,
+        "the loss of one node would stop elections and writes"
+    );
+}
+
+#[test]
+fn a_risk_that_must_be_accepted_is_no_warning() {
+    let assessment = Cluster::new("abc").assess(remove(3));
+    assert_eq!(summary(&assessment), "default one-node-stops");
+    assert_eq!(warnings(&assessment), "");
+}
+
+#[test]
+fn a_second_voter_is_only_a_warning() {
+    let cluster = Cluster::new("ab").after(set_role(2, Role::Learner));
+    let assessment = cluster.assess(set_role(2, Role::Voter));
+    assert_eq!(summary(&assessment), "");
+    assert_eq!(warnings(&assessment), "default one-node-stops");
+}
+
+#[test]
+fn a_shrinking_log_that_survives_less_than_majorities_is_named() {
+    // Majorities would let the region `a` commit alone, so the keyspace keeps its commit size.
+    let cluster = Cluster::new("aaabbb").with("orders", "ab", "counts 3/4");
+    let of_orders = || warnings(&cluster.assess(remove(6)));
+    assert_kills(&[ControlMutant::FragileSystemUnnamed], of_orders, "orders fragile");
+
+    for system in ["counts 4/3", "3 of (any@a, any@b, any@c)"] {
+        let cluster = Cluster::new("abcabc").after(set_system(system));
+        assert_eq!(warnings(&cluster.assess(remove(6))), "default fragile", "{system}");
+    }
+    assert_eq!(warnings(&Cluster::new("abcabc").assess(remove(6))), "");
+}
+
+#[test]
+fn a_change_of_a_keyspace_names_the_risks_of_the_steps_that_follow_it() {
+    let cluster = Cluster::new("abc").with("orders", "abc", "2 of (1, 2, 3)");
+    let cluster = cluster.after(set_role(3, Role::Learner));
+    let present = &cluster.0.keyspaces[0].configurations[0];
+    let mut proposal = present.proposal().clone();
+    set_system("majority")(&mut proposal);
+
+    let change = Change::reconfigure("orders", present.followed_by(proposal).expect("valid"));
+    let assessment = assess(&cluster.0, &change);
+    assert_eq!(summary(&assessment), "");
+    assert_eq!(warnings(&assessment), "orders one-node-stops");
+}
+
+#[test]
+fn the_leader_does_not_check_a_second_zone_that_can_lose_writes() {
+    let join_zones = |first: u64| update(first + 1, move |member| member.zone = format!("z{first}"));
+    let cluster = Cluster::new("aaaa").after(set_system("counts 3/2"));
+    let is_checked_by_leader = |cluster: &Cluster, first| {
+        let refusal = cluster.assess(join_zones(first)).admit(&[Risk::OneZoneStops]);
+        refusal.expect_err("a risk").is_checked_by_leader("default")
+    };
+    assert!(is_checked_by_leader(&cluster, 1));
+    assert!(!is_checked_by_leader(&cluster.after(join_zones(1)), 3));
+}

@@ -1,0 +1,83 @@
+//! M16, M17: the risks that a change leaves, but that nobody has to accept.
+
+use quorum::resilience::FailureDomain;
+use quorum::{Configuration, NodeId, Phase, QuorumSystem, SystemSpec};
+
+use super::tolerance::{remaining_risks, risks_of_new_keyspace};
+use super::{AddedRisk, Assessment, Problem, Risk};
+use crate::mutant::{ControlMutant, mutated};
+
+/// A weakness that one log has after a change. It does not prevent the change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Warning {
+    /// The name of the keyspace.
+    pub log: String,
+    /// The risk; `None` if the weakness needs several failures.
+    pub risk: Option<Risk>,
+    /// The description.
+    pub description: String,
+}
+
+impl Assessment {
+    /// Compares a new keyspace with `default`, whose configuration is `cluster`. See [`risks_of_new_keyspace`].
+    #[must_use]
+    pub fn of_new_keyspace(
+        name: &str,
+        cluster: &Configuration,
+        keyspace: &Configuration,
+        down: &[NodeId],
+    ) -> Assessment {
+        let mut assessment = Assessment::default();
+        let added = risks_of_new_keyspace(cluster, keyspace, down);
+        assessment.warn_of_risks(name, [cluster, keyspace], &added);
+        for risk in added {
+            assessment.add(name, Problem::Weakened(risk));
+        }
+        assessment
+    }
+
+    /// M17: warns of the new fatal failures of a change, except those whose risks are in `named`.
+    pub(super) fn warn_of_risks(&mut self, log: &str, [before, after]: [&Configuration; 2], named: &[AddedRisk]) {
+        for AddedRisk { description, risk, .. } in remaining_risks(before, after, named) {
+            self.warn(log, Some(risk), description);
+        }
+    }
+
+    /// M16: warns if a log that loses voters survives fewer node failures than before, and than majorities would.
+    pub(super) fn warn_of_fragile_system(&mut self, log: &str, [before, after]: [&Configuration; 2]) {
+        let voters = after.universe().len();
+        let is_shrinking = voters < before.universe().len() && *after.spec() != SystemSpec::Majority;
+        if !is_shrinking || mutated(ControlMutant::FragileSystemUnnamed) {
+            return;
+        }
+
+        let (Some(earlier), Some(survived)) = (survived_nodes(before), survived_nodes(after)) else {
+            return;
+        };
+        // Any quorum system also needs a possible leader.
+        let with_majorities = ((voters - 1) / 2).min(after.leaders().len() - 1);
+        if survived < earlier.min(with_majorities) {
+            let system = after.spec();
+            let description = format!(
+                "{system} would survive the loss of {survived} of {voters} voters, and majorities that of \
+                 {with_majorities}. To compare quorum systems afterwards: synod quorum plan --keyspace {log}"
+            );
+            self.warn(log, None, description);
+        }
+    }
+
+    fn warn(&mut self, log: &str, risk: Option<Risk>, description: String) {
+        let log = log.to_owned();
+        let warning = Warning { log, risk, description };
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+}
+
+/// Returns how many arbitrary voters may fail; `None` if there are too many combinations to count.
+fn survived_nodes(configuration: &Configuration) -> Option<usize> {
+    let slack = |phase| configuration.slack(phase, FailureDomain::Node, configuration.universe());
+    let [elections, writes] = Phase::BOTH.map(|phase| slack(phase).ok().flatten());
+    usize::try_from(elections?.min(writes?)).ok()
+}
