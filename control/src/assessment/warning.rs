@@ -5,6 +5,7 @@ use quorum::{Configuration, NodeId, Phase, QuorumSystem, SystemSpec};
 
 use super::tolerance::{remaining_risks, risks_of_new_keyspace};
 use super::{AddedRisk, Assessment, Problem, Risk};
+use crate::fatal_failures::{Effect, fatal_units};
 use crate::mutant::{ControlMutant, mutated};
 
 /// A weakness that one log has after a change. It does not prevent the change.
@@ -34,6 +35,30 @@ impl Assessment {
             assessment.add(name, Problem::Weakened(risk));
         }
         assessment
+    }
+
+    /// M17: warns of all fatal failures of a log. A recovery must go on, and leaves nothing that was accepted before.
+    pub fn warn_of_present_risks(&mut self, log: &str, configuration: &Configuration) {
+        for (effects, consequence, risk_of) in [
+            (
+                &[Effect::LosesWrites][..],
+                "can lose acknowledged writes",
+                Risk::data_loss as fn(_) -> _,
+            ),
+            (&Phase::BOTH.map(Effect::Stops), "stops the keyspace", Risk::outage),
+        ] {
+            // The risk of the smallest domain covers the others.
+            let is_fatal = |domain: &FailureDomain| {
+                (effects.iter()).any(|effect| !fatal_units(configuration, *domain, *effect).is_empty())
+            };
+            if let Some(domain) = FailureDomain::ALL.into_iter().find(is_fatal) {
+                self.warn(
+                    log,
+                    Some(risk_of(domain)),
+                    format!("the loss of one {domain} {consequence}"),
+                );
+            }
+        }
     }
 
     /// M17: warns of the new fatal failures of a change, except those whose risks are in `named`.

@@ -92,3 +92,12 @@ fn the_leader_does_not_check_a_second_zone_that_can_lose_writes() {
     assert!(is_checked_by_leader(&cluster, 1));
     assert!(!is_checked_by_leader(&cluster.after(join_zones(1)), 3));
 }
+
+#[test]
+fn a_recovered_log_names_the_smallest_domains_that_it_cannot_lose() {
+    for (regions, expected) in [("aa", "default one-region, default one-node-stops"), ("abc", "")] {
+        let mut assessment = Assessment::default();
+        assessment.warn_of_present_risks("default", Cluster::new(regions).present());
+        assert_eq!(warnings(&assessment), expected);
+    }
+}

@@ -326,7 +326,17 @@ fn unready_error(kind: ChangeKind) -> Status {
 fn admit(assessed: &AssessedChange) -> Result<(), Refusal> {
     let mut outages = assessed.risks_judged_by_client();
     outages.retain(|risk| *risk != Risk::OneRegion);
-    assessed.admit(&outages)
+    assessed.admit(&outages)?;
+
+    // M17: etcd's responses have no field for the risks that remain.
+    let report = assessed.report();
+    let accepted = (report.findings.iter()).map(|it| (&it.keyspaces, &it.reason, it.accept_risk));
+    let remaining = report.warnings.iter().map(|it| (&it.keyspaces, &it.reason, it.risk));
+    for (keyspaces, reason, risk) in accepted.chain(remaining) {
+        let risk = risk.map(Risk::name);
+        warn!(?keyspaces, %reason, risk, "requested membership change lowers the fault tolerance");
+    }
+    Ok(())
 }
 
 fn refusal_error(refusal: &Refusal, kind: ChangeKind, status: &NodeStatus) -> Status {

@@ -360,8 +360,9 @@ impl ConfigurationChange<'_> {
 
         // A command that resumes a change has no assessment, and so does not know which keyspaces have followed.
         let is_resumed = before.is_same(after);
-        if is_resumed && keyspace_of(&live.nodes[0].0).is_none() {
-            outcome::print_all(way.polled, &mut AdminClient::new(way.polled, &options.credentials));
+        if is_resumed && !is_json() && keyspace_of(&live.nodes[0].0).is_none() {
+            let mut client = AdminClient::new(way.polled, &options.credentials);
+            outcome::Outcomes::fetch_all(way.polled, &mut client).print();
         } else if is_resumed || outcome::changes_quorums(before, after) {
             outcome::print(way.polled, &following);
         }

@@ -1,13 +1,17 @@
 //! Reports the quorum systems that a finished change has left, and the failures that they survive.
 
+use std::fmt::Display;
 use std::thread;
 
 use client::admin::{AdminClient, calls};
 use client::survey::admin::{in_keyspace, keyspace_of};
+use control::assessment::Assessment;
 use control::fatal_failures::{Effect, fatal_units};
 use control::verdict::{Tolerance, ToleranceCache};
 use quorum::resilience::{FailureDomain, FailureUnit};
 use quorum::{Configuration, Phase, QuorumSystem};
+use serde::Serialize;
+use serde_json::{Value, json};
 use settings::keyspace::DEFAULT;
 
 use super::cluster_status::{ClusterStatus, Endpoints};
@@ -46,56 +50,86 @@ pub(super) fn print(nodes: &Endpoints, following: &[String]) {
     print_keyspaces(nodes, &names);
 }
 
-/// Prints what all keyspaces that are not deleted have now, for a command that cannot tell which ones have changed.
-pub(crate) fn print_all(nodes: &Endpoints, client: &mut AdminClient) {
-    if is_json() {
-        return;
-    }
-
-    match client.send(&calls::list_keyspaces()) {
-        Ok(listed) => {
-            let others = listed
-                .into_iter()
-                .filter(|it| it.deleted.is_none() && it.name != DEFAULT);
-            let names = [DEFAULT.to_owned()].into_iter().chain(others.map(|it| it.name));
-            print_keyspaces(nodes, &Vec::from_iter(names));
-        }
-        Err(error) => eprintln!("warning: the change is complete, but its result is not shown: {error}"),
+/// Prints what these keyspaces have now.
+pub(crate) fn print_keyspaces(nodes: &Endpoints, keyspaces: &[String]) {
+    // Programs read the last step of the JSON output, such as `may_switch_off`.
+    if !is_json() {
+        Outcomes::fetch(nodes, keyspaces).print();
     }
 }
 
-/// Prints what these keyspaces have now. The change has succeeded already, so a keyspace that does not respond causes
-/// only a warning.
-pub(crate) fn print_keyspaces(nodes: &Endpoints, keyspaces: &[String]) {
-    // Programs read the last step of the JSON output, such as `may_switch_off`.
-    if is_json() {
-        return;
-    }
+/// The newest configurations of some keyspaces, with their names.
+#[derive(Default)]
+pub(crate) struct Outcomes(Vec<(String, Configuration)>);
 
-    let live = match ClusterStatus::fetch(nodes) {
-        Ok(live) => live,
-        Err(error) => return eprintln!("warning: the change is complete, but its result is not shown: {error}"),
-    };
-
-    let addressed = keyspace_of(&live.nodes[0].0).unwrap_or(DEFAULT);
-    let (own, others): (Vec<&String>, Vec<&String>) = keyspaces.iter().partition(|name| *name == addressed);
-    let mut configurations = Vec::from_iter(own.iter().map(|_| (addressed, live.newest().clone())));
-    for names in others.chunks(MAX_CONCURRENT_QUERIES) {
-        thread::scope(|scope| {
-            let queries = names
-                .iter()
-                .map(|name| scope.spawn(|| fetch_newest(&live, nodes, name)));
-            for (name, query) in names.iter().zip(Vec::from_iter(queries)) {
-                match query.join().ok().flatten() {
-                    Some(configuration) => configurations.push((name.as_str(), configuration)),
-                    None => eprintln!("warning: no replica of the keyspace {name} has reported its quorum system"),
-                }
+impl Outcomes {
+    /// Queries all keyspaces that are not deleted, for a command that cannot tell which ones have changed.
+    pub(crate) fn fetch_all(nodes: &Endpoints, client: &mut AdminClient) -> Outcomes {
+        match client.send(&calls::list_keyspaces()) {
+            Ok(listed) => {
+                let others = listed
+                    .into_iter()
+                    .filter(|it| it.deleted.is_none() && it.name != DEFAULT);
+                let names = [DEFAULT.to_owned()].into_iter().chain(others.map(|it| it.name));
+                Outcomes::fetch(nodes, &Vec::from_iter(names))
             }
-        });
+            Err(error) => Outcomes::unknown(&error),
+        }
     }
 
-    for (outcome, names) in group(&configurations) {
-        base::println!("{}", outcome.describe(&names));
+    /// Queries these keyspaces. The change has succeeded already, so one that does not respond causes only a warning.
+    pub(crate) fn fetch(nodes: &Endpoints, keyspaces: &[String]) -> Outcomes {
+        let live = match ClusterStatus::fetch(nodes) {
+            Ok(live) => live,
+            Err(error) => return Outcomes::unknown(&error),
+        };
+
+        let addressed = keyspace_of(&live.nodes[0].0).unwrap_or(DEFAULT);
+        let (own, others): (Vec<&String>, Vec<&String>) = keyspaces.iter().partition(|name| *name == addressed);
+        let mut configurations = Vec::from_iter(own.into_iter().map(|name| (name.clone(), live.newest().clone())));
+        for names in others.chunks(MAX_CONCURRENT_QUERIES) {
+            thread::scope(|scope| {
+                let queries = names
+                    .iter()
+                    .map(|name| scope.spawn(|| fetch_newest(&live, nodes, name)));
+                for (&name, query) in names.iter().zip(Vec::from_iter(queries)) {
+                    match query.join().ok().flatten() {
+                        Some(configuration) => configurations.push((name.clone(), configuration)),
+                        None => eprintln!("warning: no replica of the keyspace {name} has reported its quorum system"),
+                    }
+                }
+            });
+        }
+        Outcomes(configurations)
+    }
+
+    fn unknown(error: &dyn Display) -> Outcomes {
+        eprintln!("warning: the change is complete, but its result is not shown: {error}");
+        Outcomes::default()
+    }
+
+    /// Prints the closing lines, unless the output is JSON.
+    pub(crate) fn print(&self) {
+        if is_json() {
+            return;
+        }
+
+        let configurations = self.0.iter().map(|(name, it)| (name.as_str(), it.clone()));
+        for (outcome, names) in group(&Vec::from_iter(configurations)) {
+            base::println!("{}", outcome.describe(&names));
+        }
+    }
+
+    /// Returns `result` as JSON, with the risks that the keyspaces have in the field `warnings`.
+    pub(crate) fn add_warnings(&self, result: impl Serialize) -> Value {
+        let mut assessment = Assessment::default();
+        for (name, configuration) in &self.0 {
+            assessment.warn_of_present_risks(name, configuration);
+        }
+
+        let mut result = json!(result);
+        result["warnings"] = json!(assessment.report(DEFAULT).warnings);
+        result
     }
 }
 

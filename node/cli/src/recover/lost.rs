@@ -11,7 +11,7 @@ use tabled::settings::Style;
 
 use crate::output::{fail, print_result_with_advice};
 use crate::quorum::cluster_status::Endpoints;
-use crate::quorum::outcome;
+use crate::quorum::outcome::Outcomes;
 
 pub(super) fn run(mut client: AdminClient, nodes: &Endpoints, request: &RecoverRequest) -> ExitCode {
     let response = match client.send(&calls::recover(request)) {
@@ -23,13 +23,16 @@ pub(super) fn run(mut client: AdminClient, nodes: &Endpoints, request: &RecoverR
         consequences(&response),
         next_steps(request, &response),
     ];
-    print_result_with_advice(lines.concat().join("\n"), &response);
-    if !request.dry_run && response.id.is_some() {
+    let outcomes = if !request.dry_run && response.id.is_some() {
         let running = response.keyspaces.iter().filter(|keyspace| {
             !keyspace.deleted && keyspace.problem.is_none() && keyspace.verdict.risk() != Some(RecoveryRisk::NoQuorum)
         });
-        outcome::print_keyspaces(nodes, &Vec::from_iter(running.map(|keyspace| keyspace.name.clone())));
-    }
+        Outcomes::fetch(nodes, &Vec::from_iter(running.map(|keyspace| keyspace.name.clone())))
+    } else {
+        Outcomes::default()
+    };
+    print_result_with_advice(lines.concat().join("\n"), outcomes.add_warnings(&response));
+    outcomes.print();
 
     let mut code = ExitCode::SUCCESS;
     for keyspace in &response.keyspaces {

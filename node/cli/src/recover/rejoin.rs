@@ -8,7 +8,7 @@ use client::admin::{AdminClient, calls};
 
 use crate::output::print_result;
 use crate::quorum::cluster_status::Endpoints;
-use crate::quorum::outcome;
+use crate::quorum::outcome::Outcomes;
 
 /// The bounds of the pause between two requests. It grows with the wait, because each request polls all keyspaces.
 const MIN_PAUSE: Duration = Duration::from_millis(300);
@@ -45,7 +45,9 @@ pub(super) fn run(mut client: AdminClient, nodes: &Endpoints, request: &RejoinRe
             response.deleted.join(", ")
         );
     }
-    print_result(format!("Rejoined: {}. {rest}", request.nodes.join(", ")), &response);
-    outcome::print_all(nodes, &mut client);
+    let outcomes = Outcomes::fetch_all(nodes, &mut client);
+    let text = format!("Rejoined: {}. {rest}", request.nodes.join(", "));
+    print_result(text, outcomes.add_warnings(&response));
+    outcomes.print();
     Ok(())
 }

@@ -46,7 +46,7 @@ async fn place_checks_risks_waits_for_the_move_and_warns_of_a_copy_on_a_stopped_
     run(&cluster, "keyspace create orders --home eu").await;
     write_key(&cluster, "orders").await;
     let output = run(&cluster, "keyspace place orders --all-nodes").await;
-    assert!(output.ends_with("orders is on n1, n2, n3\n"), "{output}");
+    assert!(output.contains("orders is on n1, n2, n3\norders now has "), "{output}");
     let place = "keyspace place orders --regions eu";
     refused(&cluster, place, "--accept-risk one-node-stops").await;
     let output = run(&cluster, &format!("{place} --dry-run")).await;
@@ -87,7 +87,7 @@ async fn place_checks_risks_waits_for_the_move_and_warns_of_a_copy_on_a_stopped_
 
     let output = run(&cluster, "keyspace place orders --all-nodes").await;
     assert!(
-        output.ends_with("orders is on n1, n2, n3\n") && !output.contains("WARNING"),
+        output.contains("orders is on n1, n2, n3\norders now has ") && !output.contains("WARNING"),
         "{output}"
     );
     assert_eq!(count_keys(&cluster, 2, "orders").await, 1);

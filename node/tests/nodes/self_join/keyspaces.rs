@@ -110,3 +110,25 @@ async fn a_deleted_keyspace_survives_one_new_disk_and_keeps_out_the_second_until
     run_ok(&cluster, &["keyspace", "purge", "users"]).await;
     await_voter(&cluster, 3, 2).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_would_make_a_second_region_indispensable_waits_for_an_administrator() {
+    let mut cluster = Cluster::prepare_in_regions(&["a", "a", "region-4"], "majority");
+    cluster.set("self_join.role=voter");
+    cluster.bootstrap().await;
+    let create = words("keyspace create orders --home=a --system=majority");
+    run_until(&cluster, &create, "is led from").await;
+    add_waiting_learner(&mut cluster).await;
+
+    let refusal = "the loss of one region (region-4) would stop elections and writes; now it would not (keyspaces \
+                   default, orders)";
+    run_until(&cluster, &words("member promote n4 --dry-run"), refusal).await;
+
+    // The second run resumes the change, and ends in the same way.
+    let promotion = words("member promote n4 --accept-risk one-region-stops --wait 60s");
+    for _ in 0..2 {
+        let text = run_ok(&cluster, &promotion).await;
+        assert!(text.contains("default, orders now have majority on 4 voters"), "{text}");
+        assert!(text.contains("it stops without region a or region region-4"), "{text}");
+    }
+}
