@@ -151,7 +151,7 @@ fn etcd_removes_only_a_node_that_each_keyspace_can_spare() {
 #[test]
 fn etcd_removes_no_node_without_which_failed_links_separate_a_quorum() {
     // Node 1 is the only member of `orders` that reaches node 4.
-    let cluster = |cuts| Cluster::new("aaaabbb").with_orders("a").cut(cuts, 2);
+    let cluster = |cuts| Cluster::new("aaaabbc").with_orders("a").cut(cuts, 2);
     let separated = cluster(&[[2, 4], [3, 4]]);
     assert_eq!(separated.risks(remove(1)), "", "it votes until `orders` has followed");
     assert_kills(

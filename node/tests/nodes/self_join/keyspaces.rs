@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{SELF_JOIN_SETTINGS, await_voter, eventually, status_in};
+use super::{SELF_JOIN_SETTINGS, add_waiting_learner, await_voter, eventually, status_in, words};
 use crate::keyspaces::put_with_retry;
 use crate::support::admin::{run_ok, run_until};
 use crate::support::{Cluster, Member, free_port, put};
