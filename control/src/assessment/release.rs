@@ -84,9 +84,10 @@ impl Removal {
             return false;
         }
 
-        // A node that is down adds nothing to a keyspace that commits.
+        // A node that is down adds nothing to a keyspace that commits. One that only abstains may still forward.
+        let forwards = subject.find_separation_without(&BTreeSet::from([self.node])).is_some();
         if !voting.contains(&self.node) {
-            return !subject.voters(voting).has_quorum(Phase::Two);
+            return forwards || !subject.voters(voting).has_quorum(Phase::Two);
         }
         if subject.has_voter(self.node) {
             return true;
@@ -96,7 +97,7 @@ impl Removal {
         // acts, so it is enough that such a keyspace has its paths without the learner.
         let started = subject.view.default.voting.as_ref().unwrap_or(voting);
         let is_following = Transition::predict(subject, row, subject.cluster).completes(voting, started);
-        is_following || subject.find_separation_without(&BTreeSet::from([self.node])).is_some()
+        is_following || forwards
     }
 
     /// M3: returns whether the member's replica is on an earlier disk of its node.

@@ -270,6 +270,8 @@ fn a_running_voter_is_destroyed_only_after_its_keyspaces_have_retired_it() {
     );
 
     assert_eq!(cluster().awaited(4, |it| it), "orders");
+    let abstains = |cluster: Cluster| cut(cluster).down(4);
+    assert_eq!(cluster().awaited(4, abstains), "orders");
     assert_eq!(cluster().awaited(4, |it| it.followed(remove(4), false)), "orders");
     assert_eq!(cluster().awaited(4, Cluster::leaderless), "orders");
     assert_eq!(cluster().awaited(4, |it| it.followed(remove(4), true)), "");
