@@ -48,8 +48,8 @@ pub(super) fn query(admin: &Endpoints, member: &str) -> Result<(ClusterStatus, M
 /// has had contact with it.
 pub(super) fn has_run(live: &ClusterStatus, member: &Member) -> bool {
     let is_initial_member = |status: &NodeStatus| {
-        let mut founders = status.genesis.iter().flat_map(|genesis| &genesis.members);
-        founders.any(|founder| MemberId::of(founder) == MemberId::of(member))
+        let mut initial_members = status.genesis.iter().flat_map(|genesis| &genesis.members);
+        initial_members.any(|initial| MemberId::of(initial) == MemberId::of(member))
     };
     // In older versions, only the leader reports whether it has had contact with a member.
     let is_heard = |seen: &MemberStatus| seen.started == Some(true) || seen.kept.is_some_and(|kept| kept > 0);
