@@ -119,9 +119,10 @@ impl RequestedChange {
             return Ok(Step::AwaitNodes);
         }
 
-        if self.requested.as_ref() == Some(newest) {
-            self.expected = newest.clone();
-            self.requested = None;
+        if self.is_request_chosen(log)
+            && let Some(requested) = self.requested.take()
+        {
+            self.expected = requested;
         }
 
         if *newest != self.expected {
@@ -159,6 +160,34 @@ impl RequestedChange {
         }
         self.requested = Some(next.clone());
         Ok(Step::Request(next))
+    }
+
+    /// Returns whether the last request has taken effect, even if its response was lost. Other changes may have
+    /// followed before the next poll, and the log keeps no history, so it counts as chosen if they all kept its effect.
+    fn is_request_chosen(&self, log: &LogProgress<'_>) -> bool {
+        let Some(requested) = &self.requested else { return false };
+        let newest = log.newest;
+        if newest.epoch() <= requested.epoch() {
+            return newest == requested;
+        }
+
+        let is_kept = |node: NodeId| match (requested.member(node), newest.member(node)) {
+            // A learner that the request has added may have promoted itself.
+            (Some(added), Some(later)) if !added.role.votes() && self.expected.member(node).is_none() => {
+                added.incarnation == later.incarnation && added.address == later.address
+            }
+            (requested, later) => requested == later,
+        };
+        let keeps_system = if log.chooser.goal.is_some() {
+            !self.ends_goal
+        } else {
+            let adapted = log.chooser.with_members(requested, newest.members().to_vec());
+            requested.spec() == self.expected.spec()
+                || requested.spec() == newest.spec()
+                || adapted.is_ok_and(|adapted| adapted.spec() == newest.spec())
+        };
+        let changes = requested.member_changes(&self.expected);
+        keeps_system && changes.iter().all(|(member, _)| is_kept(member.node))
     }
 
     /// Returns whether the newest configuration differs from the expected or the requested one only by what a leader
@@ -268,6 +297,47 @@ mod tests {
                 other => panic!("{target:?}, then {later:?}: {other:?}"),
             }
         }
+    }
+
+    #[test]
+    fn a_lost_response_is_no_conflict_if_a_later_configuration_contains_the_change() {
+        let before = configuration(1, "majority", "abcdA");
+        for (target, (epoch, system, regions), is_kept) in [
+            (("majority", "-bcdA"), (3, "majority", "-bcda"), true),
+            (("majority", "AbcdA"), (4, "majority", "AbcdaB"), true),
+            (("counts 4/2", "abcdA"), (3, "counts 4/2", "abcda"), true),
+            (("majority", "-bcdA"), (2, "majority", "abcda"), false),
+            (("majority", "-bcdA"), (3, "majority", "abcdaB"), false),
+            (("majority", "AbcdA"), (3, "majority", "abcdaB"), false),
+            (("counts 4/2", "abcdA"), (3, "majority", "abcdaB"), false),
+        ] {
+            for is_default in [true, false] {
+                let mut change = RequestedChange::new(&before, &configuration(2, target.0, target.1), false);
+                assert!(matches!(change.advance(&polled(&before)), Ok(Step::Request(_))));
+
+                let later = configuration(epoch, system, regions);
+                let mut log = polled(&later);
+                log.is_default = is_default;
+                match (change.advance(&log), is_kept) {
+                    (Ok(Step::Reached | Step::Superseded), true) | (Err(StepError::Conflict { .. }), false) => {}
+                    other => panic!("{target:?}, then {system} of {regions}: {other:?}"),
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_new_voter_may_promote_itself_after_the_response_to_its_addition_was_lost() {
+        let before = configuration(1, "majority", "abc");
+        let mut change = RequestedChange::new(&before, &configuration(2, "majority", "abcd"), false);
+        let Ok(Step::Request(added)) = change.advance(&polled(&before)) else {
+            panic!("the learner is not requested");
+        };
+
+        let mut promoted = added.proposal().clone();
+        promoted.members[3].role = quorum::Role::Voter;
+        let promoted = added.followed_by(promoted).expect("safe");
+        assert_eq!(change.advance(&polled(&promoted)), Ok(Step::Reached));
     }
 
     #[test]
