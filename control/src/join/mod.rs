@@ -9,7 +9,8 @@
 //! | every member, periodically | [`MemberHistory::update`] | |
 //! | the admitted node, once | [`PromotionPlan::after_admission`] | stores a due promotion on its disk |
 //! | that node, until it is a voter | [`promote`] | reconfigures `default` |
-//! | that node, for each configuration | [`is_promoted`] | erases the due promotion |
+//! | every member, for each configuration | [`VoteHistory::record`] | reports it to a learner that has missed it |
+//! | the admitted node, for each configuration | [`judge_votes`] | erases the due promotion once it has had a vote |
 //! | a node with a join document instead | [`judge_document`] | creates its data directory |
 //! | a command that removes members | [`find_removed_quorum`] | warns that they could bootstrap again |
 
@@ -19,6 +20,7 @@ mod history;
 mod promotion;
 #[cfg(test)]
 mod tests;
+mod vote_history;
 
 use quorum::{Configuration, ConfigurationErrors, Member, NodeId, Role};
 
@@ -26,6 +28,7 @@ pub use bootstrap::find_removed_quorum;
 pub use document::{DocumentVerdict, StartReport, judge_document};
 pub use history::MemberHistory;
 pub use promotion::{PromotionError, PromotionPlan, UnsafePromotionError, is_promoted, promote, target_role};
+pub use vote_history::{VoteHistory, VoteReport, VoteVerdict, judge_votes};
 
 use crate::assessment::{Change, Problem, Refusal, assess};
 use crate::mutant::{ControlMutant, mutated};

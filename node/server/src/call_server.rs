@@ -21,7 +21,7 @@ use crate::cluster_logs::ClusterLogs;
 use crate::comparison::collect_reports;
 use crate::directory::AdminState;
 use crate::recovery::RecoveryService;
-use crate::self_join::JoinHandler;
+use crate::self_join::{JoinHandler, report_votes};
 use crate::serving_check::ServingCheck;
 
 /// Maximum number of calls that are answered at the same time. Further ones wait in the transport's queue.
@@ -82,7 +82,7 @@ impl CallServer {
         let (logs, node) = (&self.logs, from.identity.node);
         let request: CallRequest = match serde_json::from_slice(request) {
             Ok(request) => request,
-            Err(error) => return CallResponse::Later(format!("that node cannot decode the request: {error}")),
+            Err(error) => return CallResponse::Later(format!("{}: {error}", crate::calls::UNKNOWN_CALL)),
         };
         let Some(request) = request.for_generation(logs.caller.generation()) else {
             return CallResponse::Later("a recovery has excluded one of the two nodes".to_owned());
@@ -111,6 +111,7 @@ impl CallServer {
             CallRequest::HasStarted(incarnation) => {
                 CallResponse::HasStarted(report_start(&logs.default.status(), node, incarnation))
             }
+            CallRequest::PastVotes(query) => CallResponse::PastVotes(report_votes(logs, node, query)),
             CallRequest::Keyspaces(names) => CallResponse::Keyspaces(self.keyspaces.served_statuses(&names)),
             CallRequest::Reports(ids) => CallResponse::Reports(logs.directory.reports(&ids, &logs.default.status())),
             CallRequest::ChangeKeyspace(request) => self.keyspaces.serve_forwarded(request, peer, node).await,

@@ -6,10 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use control::join::VoteHistory;
 use control::links::{FailedLink, find_unusable};
 use control::view::{ClusterView, LogView};
 use engine::current_state::StateHandle;
 use engine::requests::RequestHandle;
+use parking_lot::Mutex;
 use paxos::ClusterId;
 use quorum::{Configuration, Member, NodeId};
 use status::{GoalStatus, KeyspaceStatus, NodeStatus};
@@ -54,6 +56,7 @@ pub(crate) struct ClusterLogs {
     pub(crate) announcements: Announcements,
     pub(crate) zone_reports: ZoneReports,
     pub(crate) tls_reports: TlsReports,
+    pub(crate) vote_history: Arc<Mutex<VoteHistory>>,
 }
 
 /// This node has no complete state of `default`.

@@ -172,6 +172,7 @@ impl Node {
             announcements: Announcements::default(),
             zone_reports: ZoneReports::default(),
             tls_reports: TlsReports::default(),
+            vote_history: Arc::default(),
         }
     }
 

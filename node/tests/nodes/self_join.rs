@@ -5,7 +5,7 @@ mod identities;
 mod keyspaces;
 mod revocation;
 
-use quorum::NodeId;
+use quorum::{NodeId, Role};
 use status::NodeStatus;
 
 use crate::support::admin::{issue_certificate, run_ok, run_until, words};
@@ -171,5 +171,35 @@ async fn a_promotion_by_an_administrator_ends_the_one_that_a_node_has_yet_to_mak
     let promotion = words("member promote n4 --accept-risk one-region-stops --wait 60s");
     run_ok(&cluster, &promotion).await;
     let what = "the removal of the marker, which would undo a demotion";
+    eventually(&cluster, what, async || !marker.exists()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_learner_that_was_down_from_its_promotion_to_its_demotion_learns_of_its_vote() {
+    let mut cluster = Cluster::prepare_in_regions(&["region-4", "b", "c"], "majority");
+    cluster.set("self_join.role=voter");
+    cluster.bootstrap().await;
+    add_waiting_learner(&mut cluster).await;
+    cluster.members[3].kill();
+
+    // Unlike `member promote`, the API does not wait for the learner.
+    let promote = async || {
+        let mut next = cluster.members[0].status().await?.newest()?.configuration.clone();
+        if next.members[3].role.votes() {
+            return Some(());
+        }
+        (next.epoch.0, next.members[3].role) = (next.epoch.0 + 1, Role::Voter);
+        let accept = ["behind", "one-node-stops", "one-region-stops"];
+        let request = serde_json::json!({ "configuration": next, "accept": accept }).to_string();
+        cluster.members[0].post("/v1/reconfigure", &request).await;
+        None
+    };
+    cluster.until("the promotion", promote).await;
+    run_until(&cluster, &words("member demote n4 --wait 60s"), "is retired").await;
+
+    let marker = cluster.members[3].data().join("promotion");
+    assert!(marker.exists());
+    cluster.members[3].start(false);
+    let what = "the removal of the marker, which would undo the demotion";
     eventually(&cluster, what, async || !marker.exists()).await;
 }

@@ -43,6 +43,8 @@ pub enum CallPath {
     /// Only the given address, in order to test it. If that is the link's address, its detour or other source port
     /// counts too.
     GivenAddress,
+    /// Like [`CallPath::GivenAddress`], but without a detour, which also reaches a peer that runs at another address.
+    GivenAddressDirectly,
 }
 
 /// An incoming call.
@@ -151,7 +153,7 @@ async fn dial(shared: &SharedState, to: &PeerAddress, path: CallPath) -> Result<
         fallbacks: match path {
             CallPath::Any(_) => Fallbacks::Known,
             CallPath::AnyGeneration => Fallbacks::Unverified,
-            CallPath::GivenAddress => Fallbacks::None,
+            CallPath::GivenAddress | CallPath::GivenAddressDirectly => Fallbacks::None,
         },
         endpoint: shared.endpoint().ok_or(PeerCallError::Stopping)?,
         timeout: CALL_STEP_TIMEOUT,
@@ -183,6 +185,10 @@ fn link_route(shared: &SharedState, to: &PeerAddress, path: CallPath) -> Result<
         (CallPath::GivenAddress, _) => {
             let is_from_peer_port = route.endpoint.local_addr().ok() == Some(shared.local_address);
             let applies = !is_from_peer_port && link.configured_address().as_ref() == Some(&to.address);
+            Ok(applies.then_some(route))
+        }
+        (CallPath::GivenAddressDirectly, _) => {
+            let applies = shared.addresses.resolves_to(&to.address, route.address);
             Ok(applies.then_some(route))
         }
     }

@@ -12,7 +12,7 @@ use transport::frames::FrameScope;
 use transport::{CallPath, PeerAddress, PeerCallError, Transport};
 
 use super::recovery_messages::RecoveryCall;
-use super::{Call, CallRequest, CallResponse, Voters};
+use super::{Call, CallRequest, CallResponse, UNKNOWN_CALL, Voters};
 
 /// The reason why a call has not returned its response.
 #[derive(Debug, thiserror::Error)]
@@ -53,6 +53,11 @@ impl CallError {
     /// Returns whether the callee has sent a valid response, although not the requested one.
     pub(crate) fn is_response(&self) -> bool {
         !matches!(self, Self::Connection(_) | Self::Timeout | Self::Invalid(_))
+    }
+
+    /// Returns whether the callee runs an older build, which does not know the call.
+    pub(crate) fn is_unknown_call(&self) -> bool {
+        matches!(self, CallError::Later(reason) if reason.starts_with(UNKNOWN_CALL))
     }
 
     /// Returns whether the callee runs, but serves neither calls nor administrators yet.
@@ -127,12 +132,19 @@ impl CallClient {
         JoinSet::from_iter(lookups).join_all().await;
     }
 
-    /// Returns whether a peer responds at the given address, rather than at another one that this node knows.
+    /// Returns whether a link to a peer with the given address would work, if only through its present detour.
     pub(crate) async fn test_address(&self, peer: &PeerAddress) -> bool {
+        self.responds(CallPath::GivenAddress, peer).await
+    }
+
+    /// Returns whether a peer responds at the given address itself.
+    pub(crate) async fn test_address_directly(&self, peer: &PeerAddress) -> bool {
+        self.responds(CallPath::GivenAddressDirectly, peer).await
+    }
+
+    async fn responds(&self, path: CallPath, peer: &PeerAddress) -> bool {
         let request = Voters(Vec::new()).into_request();
-        self.send(CallPath::GivenAddress, peer, request, Voters::TIMEOUT)
-            .await
-            .is_ok()
+        self.send(path, peer, request, Voters::TIMEOUT).await.is_ok()
     }
 
     pub(crate) async fn call<C: Call>(&self, peer: &PeerAddress, call: C) -> Result<C::Response, CallError> {

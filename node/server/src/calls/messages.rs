@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use quorum::{Incarnation, NodeId, Proposal};
+use quorum::{Epoch, Incarnation, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 use storage::machine::AdminRole;
 
@@ -72,6 +72,14 @@ pub(crate) struct AddressTest {
     /// The caller's address in the responder's configuration.
     pub(crate) address: String,
     pub(crate) is_reachable: bool,
+}
+
+/// The request of the call [`PastVotes`](super::PastVotes).
+#[derive(Copy, Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct VoteQuery {
+    pub(crate) incarnation: Incarnation,
+    /// The caller asks about the epochs after this one.
+    pub(crate) checked: Epoch,
 }
 
 /// The content of a join document.

@@ -22,7 +22,7 @@ use std::time::Duration;
 use archiver::{RelayRequest, RelayResponse};
 use control::change_lock::Announcement;
 use control::comparison::StateReport;
-use control::join::StartReport;
+use control::join::{StartReport, VoteReport};
 use control::node_access::{CallKind, TokenReport};
 use control::replicas::PurgeQuery;
 use control::serving::ServingReport;
@@ -37,12 +37,15 @@ pub(crate) use client::{CallClient, CallError};
 pub(crate) use fan_out::ask_replicas;
 pub(crate) use messages::{
     AddressTest, ForwardedChange, ForwardedToken, ForwardedTransfer, JoinGrant, KeyspaceVoters, ServingQuery,
-    TokenQuery,
+    TokenQuery, VoteQuery,
 };
 use recovery_messages::{RecoveryCall, RecoveryReply};
 
 /// The timeout of a call that needs no shorter one. It exceeds the longest time that any node spends on a request.
 const MAX_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// Begins the reason with which a node declines a call that it does not know. Released builds send this text too.
+pub(crate) const UNKNOWN_CALL: &str = "that node cannot decode the request";
 
 /// A request with the type of its response. The table below implements it for each call.
 pub(crate) trait Call: Clone + Send + 'static {
@@ -145,6 +148,11 @@ define_calls! {
     HasStarted(incarnation: u64) -> HasStarted(report: StartReport),
         kind: OwnMembership, since: 13, timeout: MAX_TIMEOUT;
 
+    /// Asks whether the caller was a voter in configurations that it has missed. Sent by a learner that is to promote
+    /// itself. Releases up to 0.6 decline it.
+    PastVotes(query: VoteQuery) -> PastVotes(report: VoteReport),
+        kind: Status, since: 13, timeout: Duration::from_secs(4);
+
     /// Asks for the statuses of these keyspaces. Sent by a node outside their placements.
     Keyspaces(names: Vec<String>) -> Keyspaces(statuses: Vec<KeyspaceStatus>),
         kind: Status, since: PLACEMENT_SINCE, timeout: MAX_TIMEOUT;
@@ -245,6 +253,8 @@ pub(crate) enum CallResponse {
     IsSuperseded(bool),
     /// What the responder knows of the start of an incarnation.
     HasStarted(StartReport),
+    /// What the responder knows of the caller's earlier roles.
+    PastVotes(VoteReport),
     /// The statuses of those requested keyspaces that the responder serves.
     Keyspaces(Vec<KeyspaceStatus>),
     /// The health of those requested logs of which the responder has a current replica.

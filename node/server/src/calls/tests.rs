@@ -45,11 +45,13 @@ fn proposal() -> Value {
 fn calls_about_membership_keep_their_json() {
     let grant = json!({"genesis": proposal(), "introduced": proposal(), "is_new": true});
     let test = json!({"address": "h:1", "is_reachable": true});
+    let votes = json!({"epochs": [4, 5], "has_voted": true});
 
     check(HasRun, json!("has_run"), json!({"has_run": true}));
     check_with(Admit, json!({"admit": member()}), json!({"admitted": grant}));
     check_with(IsSuperseded, json!({"is_superseded": 2}), json!({"is_superseded": false}));
     check_with(HasStarted, json!({"has_started": 2}), json!({"has_started": "not_started"}));
+    check_with(PastVotes, json!({"past_votes": {"incarnation": 2, "checked": 3}}), json!({"past_votes": votes}));
     check(TestAddress, json!("test_address"), json!({"address_tested": test}));
     check_with(Recovery, json!({"recovery": "record"}), json!({"recovery": {"record": null}}));
     decode::<CallRequest>(&json!({"in_generation": [7, "has_run"]}));

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use transport::Transport;
 
 use super::seeds::Seeds;
-use super::{bootstrap, promotion, used_document};
+use super::{bootstrap, marker, promotion, used_document};
 use crate::calls::{self, CallClient, CallError, JoinGrant};
 use crate::group::disk::directory_status;
 use crate::group::options::identity;
@@ -143,15 +143,15 @@ async fn join_or_bootstrap(
 fn create_data_directory(settings: &Settings, is_to_be_promoted: bool) -> Result<(), FatalError> {
     let dir = &settings.data_dir;
     let write_files = |_: &Path| {
-        if is_to_be_promoted {
-            promotion::write_marker(dir).map_err(|error| error.to_string())?;
+        if let Some(admission) = settings.introduced.as_ref().filter(|_| is_to_be_promoted) {
+            marker::write(dir, admission.epoch()).map_err(|error| error.to_string())?;
         }
         settings.save_initial_configuration().map_err(|error| error.to_string())
     };
     let created = Store::create_with(dir, &identity(settings, options::me(settings)?), write_files);
     if created.is_err() && matches!(dir.join("journal").try_exists(), Ok(false)) {
         // Remove these files. Otherwise the directory would look as if it had lost its journal.
-        for name in [settings::join::FILE_NAME, promotion::MARKER] {
+        for name in [settings::join::FILE_NAME, marker::FILE_NAME] {
             let _ = fs::remove_file(dir.join(name));
             let _ = fs::remove_file(dir.join(format!("{name}.new")));
         }

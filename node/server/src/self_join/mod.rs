@@ -20,12 +20,14 @@
 //! * [`bootstrap`]: whether an initial member with an empty disk has run before
 //! * [`join_handler`]: the node that handles the request
 //! * [`promotion`]: a new member becomes a voter
+//! * [`marker`]: whether that member has been a voter before
 //! * [`used_document`]: whether a join document has been used before (A14), also without self-join
 
 mod audit;
 mod bootstrap;
 mod join_handler;
 pub(crate) mod joiner;
+mod marker;
 mod promotion;
 mod seeds;
 mod used_document;
@@ -34,26 +36,31 @@ use std::sync::Arc;
 
 use control::join::target_role;
 use paxos::MemberId;
+use quorum::Epoch;
 use settings::Settings;
+use tokio::sync::watch;
 
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::OtherKeyspaces;
 pub(crate) use audit::record_change;
 pub(crate) use join_handler::JoinHandler;
+pub(crate) use marker::report_votes;
 
 /// If self-join is enabled, starts the task that promotes this node to a voter, and returns the handler for other
 /// nodes' join requests. Must be called within the tokio runtime.
 pub(crate) fn start(settings: &Settings, logs: &ClusterLogs, others: &OtherKeyspaces) -> Option<Arc<JoinHandler>> {
+    tokio::spawn(marker::record_history(logs.clone()));
+
     let promotes = settings.self_join.as_ref()?.promotes;
     if let Some(member) = settings.member() {
         let me = MemberId::of(member);
         let data_dir = &settings.data_dir;
         // This runs with any `self_join.role`, because that setting may change after a demotion.
-        let removal = promotion::remove_marker_once_promoted(logs.clone(), data_dir.clone(), me);
-        tokio::spawn(removal);
+        let (progress, checked) = watch::channel(Epoch(0));
+        tokio::spawn(marker::maintain(logs.clone(), data_dir.clone(), me, progress));
         if promotes {
             let role = target_role(&settings.genesis, member.node);
-            tokio::spawn(promotion::run(logs.clone(), data_dir.clone(), me, role));
+            tokio::spawn(promotion::run(logs.clone(), data_dir.clone(), me, role, checked));
         }
     }
     let join_handler = Arc::new(JoinHandler::new(logs.clone(), others.clone()));
