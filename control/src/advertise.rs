@@ -1,4 +1,4 @@
-//! Plans the change with which a node updates its own member entry.
+//! Plans the changes with which a member entry follows its node: its own updates, and a swap of addresses.
 
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem, SystemSpec};
 
@@ -103,6 +103,27 @@ impl Advertised {
     }
 }
 
+/// Completes the move of a member, whose entry was `old` and is already updated in `members`.
+///
+/// Addresses are unique, so neither of two nodes that have swapped theirs can be updated alone. Another member with the
+/// new address therefore gets the old one, and likewise the old client URL, but only if `has_moved` confirms that its
+/// entry is wrong anyway. Otherwise the duplicate remains, so that a mistyped address is rejected.
+pub fn swap_addresses(members: &mut [Member], old: &Member, has_moved: impl Fn(&Member) -> bool) {
+    let Some(moved) = members.iter().find(|member| member.node == old.node).cloned() else {
+        return;
+    };
+
+    let is_displaced = |member: &&mut Member| member.node != moved.node && member.address == moved.address;
+    if let Some(displaced) = members.iter_mut().find(is_displaced)
+        && has_moved(displaced)
+    {
+        displaced.address.clone_from(&old.address);
+        if displaced.client_url == moved.client_url {
+            displaced.client_url.clone_from(&old.client_url);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use quorum::latency::RoundTrips;
@@ -110,6 +131,7 @@ mod tests {
 
     use super::*;
     use crate::mutant;
+    use crate::permits::testing::member;
 
     /// Returns a log with three voters in the zones `z1` to `z3`.
     fn log(system: &str) -> LogView {
@@ -148,6 +170,26 @@ mod tests {
                 Err(AdvertiseError::ChangesQuorums { .. }) if !is_recorded => {}
                 result => panic!("{default}, {other}, {zone}: {result:?}"),
             }
+        }
+    }
+
+    #[test]
+    fn a_swap_changes_only_a_member_that_has_left_the_new_address() {
+        let at = |node, host: u64, url: u64| Member {
+            address: format!("h:{host}"),
+            client_url: format!("http://h:{url}"),
+            ..member(node, 'a')
+        };
+        for (moved, has_other_moved, other) in [
+            (at(1, 2, 2), true, at(2, 1, 1)),
+            (at(1, 2, 1), true, at(2, 1, 2)),
+            (at(1, 2, 2), false, at(2, 2, 2)),
+            (at(1, 4, 2), true, at(2, 2, 2)),
+            (at(1, 1, 1), true, at(2, 2, 2)),
+        ] {
+            let mut members = [moved.clone(), at(2, 2, 2), at(3, 3, 3)];
+            swap_addresses(&mut members, &at(1, 1, 1), |_| has_other_moved);
+            assert_eq!(members, [moved, other, at(3, 3, 3)]);
         }
     }
 

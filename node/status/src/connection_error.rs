@@ -20,14 +20,26 @@ impl ConnectionErrorStatus {
         Some(match self.reason.as_str() {
             "unresolved" => "Check DNS, or correct the address with `synod member update`",
             "only_ipv6" => "Set listen.peers to an IPv6 address, such as [::]:7400",
-            "no_answer" => "If the node runs, check the address, and that firewalls allow UDP to its peer port",
-            "port_closed" => "If the node runs, check that the address matches its listen.peers",
+            "no_answer" => {
+                "If the node runs, check the address, and that firewalls allow UDP to its peer port. If it has moved, \
+                 record its address with `synod member update`"
+            }
+            "port_closed" => {
+                "If the node runs, check that the address matches its listen.peers. If it has moved, record its \
+                 address with `synod member update`"
+            }
             "large_packets_dropped" => "Raise the MTU of the path to at least 1280 bytes",
             "no_handshake" => "Read that node's log, and check the MTU of the path back",
             "wrong_identity" => "Correct the address with `synod member update`",
             "unknown_ca" | "expired" | "bad_certificate" => "See docs/operating/certificates.md",
             _ => return None,
         })
+    }
+
+    /// Returns whether the failure shows that another node runs at the member's address.
+    #[must_use]
+    pub fn shows_other_node(&self) -> bool {
+        self.reason == "wrong_identity"
     }
 
     /// Returns whether the failure shows that a process runs at the member's address.

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use status::NodeStatus;
 
-use crate::support::admin::{run_until, synod};
+use crate::support::admin::{run_until, synod, words};
 use crate::support::{Cluster, free_port};
 
 const URL: &str = "https://db.example:2379";
@@ -132,4 +132,39 @@ async fn a_node_at_another_address_logs_the_command_that_records_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_address_that_only_the_node_itself_knows_is_reported_too() {
     move_and_correct(true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_advice_of_status_records_two_nodes_that_have_swapped_their_addresses() {
+    let mut cluster = Cluster::start(3, "majority").await;
+    let swapped = [2, 1].map(|index| format!("127.0.0.1:{}", cluster.members[index].peers));
+    let mistyped = synod(&cluster, &["member", "update", "n2", "--address", &swapped[0]]).await;
+    let error = String::from_utf8_lossy(&mistyped.stderr);
+    assert!(!mistyped.status.success() && error.contains(&swapped[0]), "{error}");
+
+    cluster.members[1..].iter_mut().for_each(|member| member.kill());
+    for (member, address) in cluster.members[1..].iter_mut().zip(&swapped) {
+        member.set(&format!("listen.peers={address}"));
+        member.start(false);
+    }
+
+    let both_advised = async || {
+        let status = String::from_utf8(synod(&cluster, &["status"]).await.stdout).ok()?;
+        let advice = status.lines().filter_map(|line| line.split_once("run: synod "));
+        let commands = Vec::from_iter(advice.map(|(_, command)| command.to_owned()));
+        (commands.len() == 2).then_some(commands)
+    };
+    for command in cluster.until("the advice for both nodes", both_advised).await {
+        let succeeds = async || synod(&cluster, &words(&command)).await.status.success().then_some(());
+        cluster.until("the update", succeeds).await;
+    }
+
+    for member in &cluster.members {
+        let is_recorded = async || {
+            let status: NodeStatus = serde_json::from_str(&member.get("/v1/status").await?).ok()?;
+            let addresses = status.newest_members().iter().skip(1).map(|member| &member.address);
+            (addresses.eq(&swapped) && status.address_error.is_none()).then_some(())
+        };
+        cluster.until("the swapped addresses", is_recorded).await;
+    }
 }

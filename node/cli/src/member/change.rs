@@ -5,9 +5,11 @@ use anyhow::{Error, Result, bail};
 use base::text::trimmed;
 use client::survey::admin::keyspace_of;
 use client::survey::cluster_status::ClusterStatus;
+use control::advertise::swap_addresses;
 use control::assessment::Risk;
 use quorum::{Configuration, Member, Role};
 use settings::normalize::host_and_port;
+use status::ConnectionErrorStatus;
 
 use super::editor::MemberEditor;
 use super::{SystemChangeOptions, UpdateArgs, departed};
@@ -83,7 +85,8 @@ pub(super) fn set_role_and_remove(
 
 pub(super) fn update(update: &UpdateArgs) -> Result<()> {
     let live = ClusterStatus::fetch_all(&update.options.change.common.admin)?;
-    let members = MemberEditor::of(&live).edited_members(&update.member, |member| {
+    let editor = MemberEditor::of(&live);
+    let mut members = editor.edited_members(&update.member, |member| {
         for (value, new, meant) in [
             (&mut member.address, &update.address, host_and_port as fn(&str) -> &str),
             (&mut member.region, &update.region, trimmed),
@@ -95,8 +98,22 @@ pub(super) fn update(update: &UpdateArgs) -> Result<()> {
             }
         }
     })?;
+    let old = editor.find(&update.member)?;
+    swap_addresses(&mut members, old, |displaced| has_moved(&live, displaced));
+
     let after = configuration(&live, members, update.options.system.as_deref())?;
     apply(&live, &after, &[], &update.options)
+}
+
+/// Returns whether a member reports that it runs at another address, or a peer finds another node at the recorded one.
+fn has_moved(live: &ClusterStatus, member: &Member) -> bool {
+    live.nodes.iter().any(|(_, status)| {
+        let error = status.member(member.node).and_then(|it| it.connection_error.as_ref());
+        // An error may be from before the last change of the address.
+        let error = error.filter(|error| error.address.split(' ').next() == Some(member.address.as_str()));
+        error.is_some_and(ConnectionErrorStatus::shows_other_node)
+            || (status.node == member.node && status.address_error.is_some())
+    })
 }
 
 /// Returns the nodes to remove. Some may have left the cluster in an earlier run of the command that has not finished.

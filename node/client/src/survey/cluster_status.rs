@@ -179,7 +179,9 @@ impl ClusterStatus {
         let found: Vec<_> = std::thread::scope(|scope| {
             let fetch = |guess: String, node: NodeId| {
                 let status: NodeStatus = serde_json::from_str(&get(&guess, STATUS_PATH, patience).ok()?).ok()?;
-                (status.node == node && status.cluster_id == cluster).then_some((guess, status))
+                // A node that has moved to this member's address is needed too, because only it reports the move.
+                let is_wanted = status.node == node || status.address_error.is_some();
+                (is_wanted && status.cluster_id == cluster).then_some((guess, status))
             };
             let threads = guess_missing_endpoints
                 .into_iter()

@@ -129,7 +129,8 @@ impl AddressCheck {
 
     async fn responds_at(&self, address: &str) -> bool {
         let (node, address) = (self.logs.me, address.to_owned());
-        self.logs.caller.test_address(&PeerAddress { node, address }).await
+        let own = PeerAddress { node, address };
+        self.logs.caller.test_address_directly(&own).await
     }
 
     fn describe(&self, own: &Member, recorded: &str, actual: &str) -> String {
@@ -158,7 +159,8 @@ pub(crate) async fn test_caller_address(logs: &ClusterLogs, caller: NodeId) -> C
     match member.zip(logs.caller.peers(member).pop()) {
         Some((member, peer)) => CallResponse::AddressTested(AddressTest {
             address: member.address.clone(),
-            is_reachable: logs.caller.test_address(&peer).await,
+            // Two nodes that have both moved reach each other through a detour, whatever their recorded addresses are.
+            is_reachable: logs.caller.test_address_directly(&peer).await,
         }),
         None => CallResponse::Later(format!("node {caller} is not a member")),
     }
