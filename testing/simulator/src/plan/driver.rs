@@ -42,6 +42,8 @@ pub(crate) struct DriverPlan {
     pub(crate) fails_links: bool,
     /// M15: whether the administrator removes nodes with etcd's `MemberRemove`, and destroys them when it returns.
     pub(crate) uses_etcd_removal: bool,
+    /// Whether the administrator otherwise uses the CLI, which changes members in steps, or the HTTP API.
+    pub(crate) prefers_cli: bool,
 }
 
 impl DriverPlan {
@@ -61,6 +63,7 @@ impl DriverPlan {
             fails_links: random.chance(400),
             fails_lock_calls: random.chance(200),
             uses_etcd_removal: random.chance(500),
+            prefers_cli: random.chance(600),
         }
     }
 

@@ -63,12 +63,14 @@ impl ControlFeature {
 
     /// Returns the features of the runs that test a mutant, or `None` if it needs no keyspaces.
     pub(super) fn for_mutant(mutant: Mutant) -> Option<&'static [ControlFeature]> {
-        use ControlFeature::{Deletion, Goals, Labels, Members, Permits, Placements, Systems};
+        use ControlFeature::{Deletion, Goals, Labels, Members, Permits, Placements, SelfJoin, Systems};
         match mutant.rule() {
             _ if mutant == Mutant::Control(ControlMutant::ChangeLockIgnored) => Some(&[Members, Systems]),
             _ if mutant == Mutant::Control(ControlMutant::StepIgnoresLinks) => Some(&[Placements]),
             "M11" => None,
             "M9" | "M10" | "M12" | "M14" | "M15" => Some(&[Members, Systems]),
+            "M16" => Some(&[Members, Systems]),
+            "M17" => Some(&[Members, Labels, SelfJoin]),
             "V6" if matches!(mutant, Mutant::Control(_)) => Some(&[Members, Placements, Permits]),
             "S3" => Some(&[]),
             "S4" => Some(&[Labels]),
@@ -206,9 +208,14 @@ impl Plan {
         self.nodes() > 3 && (self.seed % 5 == RESIDUE_WITH_OFFLINE_REMOVALS || is_needed)
     }
 
-    /// M15: returns whether a removed node is destroyed without waiting for its keyspaces.
+    /// M15: returns whether a removed node is destroyed as soon as etcd's `MemberRemove` succeeds.
     pub(crate) fn destroys_removed(&self) -> bool {
         self.driver.uses_etcd_removal && !self.has_offline_removals()
+    }
+
+    /// Returns whether the administrator changes configurations with the CLI.
+    pub(crate) fn uses_cli(&self) -> bool {
+        self.driver.prefers_cli && !self.destroys_removed()
     }
 
     /// Returns the plan of one keyspace's log: the same nodes, with independent clients and faults. Log 0 is `default`.

@@ -264,6 +264,7 @@ impl Plan {
                 self.driver.has_two_administrators = matches!(mutant.rule(), "M1" | "M12");
                 self.driver.fails_lock_calls = mutant.rule() == "M12";
                 self.driver.has_lasting_faults = matches!(mutant.rule(), "E15" | "M10" | "M11");
+                self.driver.prefers_cli = false;
                 self.driver.fills_any_disks = mutant.rule() == "M11";
                 self.driver.fails_links = mutant == Mutant::Control(control::mutant::ControlMutant::StepIgnoresLinks);
             } else {

@@ -332,6 +332,10 @@ counted! {
         SelfJoined = "a node joined by itself",
         /// V7: a new member promoted itself.
         SelfPromoted = "a node promoted itself",
+        /// M17: a log chose a configuration with a new fatal failure.
+        FatalFailureAdded = "a change added a fatal failure",
+        /// A command of the CLI took more than one configuration.
+        SecondStepRequested = "a command requested its second step",
         /// V3: a maintenance permit was refused.
         PermitRefused = "a permit was refused",
         /// V5: a node returned its permit after a restart.
@@ -466,6 +470,8 @@ impl CoveragePoint {
         CoveragePoint::BlockerPublished,
         CoveragePoint::SelfJoined,
         CoveragePoint::SelfPromoted,
+        CoveragePoint::FatalFailureAdded,
+        CoveragePoint::SecondStepRequested,
         CoveragePoint::PermitRefused,
         CoveragePoint::PermitReturned,
         CoveragePoint::Undeleted,

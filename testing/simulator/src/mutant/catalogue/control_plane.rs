@@ -4,7 +4,7 @@ use super::ExpectedResult::{Elsewhere, Killed};
 use super::{CatalogueEntry, Chapter};
 use crate::verification::checker::Property::{
     ErasedRetired, KeepsCommitting, Liveness, PlacementHolds, PromisesGrow, QuorumKept, RefusalJustified, Replies,
-    ReserveKept, Stable, TargetReached,
+    ReserveKept, RiskAnnounced, ShrinksSensibly, Stable, TargetReached,
 };
 
 pub(super) const CONTROL_PLANE: Chapter = Chapter {
@@ -65,7 +65,56 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             title: "Quorum sizes for a larger cluster",
             change: "A keyspace keeps its quorum sizes however few voters are left.",
             outcome: "Three of six nodes are removed. Commits need all others, so one failure stops the keyspace.",
+            expected: Killed(ShrinksSensibly),
+        },
+        CatalogueEntry {
+            name: "fragile-system-unnamed",
+            title: "A fragile system without a warning",
+            change: "A change leaves a quorum system that survives less than majorities would, and does not say so.",
+            outcome: "The administrator expects the keyspace to survive as many failures as `default`.",
+            expected: Elsewhere(ShrinksSensibly),
+        },
+        CatalogueEntry {
+            name: "fatal-failures-counted",
+            title: "Counts instead of sets",
+            change: "A change has no risk if some other node, zone or region was fatal before.",
+            outcome: "Nodes in a second region promote themselves, until every write needs both regions.",
+            expected: Killed(RiskAnnounced),
+        },
+        CatalogueEntry {
+            name: "remaining-risk-unnamed",
+            title: "A removal that names no risk",
+            change: "A change that needs no accepted risk does not name the risk that it leaves.",
+            outcome: "A failed node is removed from three, and nobody learns that the other two need each other.",
+            expected: Killed(RiskAnnounced),
+        },
+        CatalogueEntry {
+            name: "release-unawaited",
+            title: "A removal that does not wait for the keyspaces",
+            change: "etcd's `MemberRemove` succeeds as soon as `default` has retired the node.",
+            outcome: "A link fails after the assessment. The only forwarder is destroyed, and a keyspace stops.",
             expected: Elsewhere(KeepsCommitting),
+        },
+        CatalogueEntry {
+            name: "outdated-export-applied",
+            title: "An outdated file",
+            change: "An exported file is applied although it undoes later changes.",
+            outcome: "It removes the voters that have joined since the export.",
+            expected: Elsewhere(QuorumKept),
+        },
+        CatalogueEntry {
+            name: "foreign-export-applied",
+            title: "A file of another log",
+            change: "A file that was exported from another cluster or keyspace is applied.",
+            outcome: "The log gets the members and the quorum system of another one.",
+            expected: Elsewhere(QuorumKept),
+        },
+        CatalogueEntry {
+            name: "member-renamed",
+            title: "A renamed member",
+            change: "A change gives a member another name.",
+            outcome: "Its certificate is not renewed, and it cannot rejoin with a new disk.",
+            expected: Elsewhere(Liveness),
         },
         CatalogueEntry {
             name: "unaffected-assessed",

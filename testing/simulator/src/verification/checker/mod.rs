@@ -129,6 +129,10 @@ counted! {
         LateWrites = "L13 no abandoned write returns",
         /// M10: no automatic or admitted action stops a log that commits.
         KeepsCommitting = "M10 a log that commits keeps committing",
+        /// M16: a keyspace does not shrink to quorum sizes that one node stops, if a majority would survive that.
+        ShrinksSensibly = "M16 shrinking keeps a majority's tolerance",
+        /// M17: the loss of a node, zone or region becomes fatal for a log only if a command has said so.
+        RiskAnnounced = "M17 every new risk is announced",
         /// M11: no put is admitted while members keep voting on their disk reserves.
         ReserveKept = "M11 no put uses a disk reserve",
         /// R11: a recovery from some disks has every chosen value that its verdict promises.

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 use control::controller::Blocker;
 use quorum::goal::Survive;
-use quorum::{Role, SystemSpec};
+use quorum::{Configuration, Role, SystemSpec};
 use storage::machine::{Command, Keyspace, KeyspaceChange, PlacementCommand};
+use test_common::random::Random;
 
 use super::commands::{AdminCommand, CommandKind, MemberEdit};
 use super::operations::{Actor, Operation};
@@ -24,6 +25,8 @@ use crate::world::cluster::logs::ProcessView;
 const REPAIR_INTERVAL_ROUNDS: u64 = 8;
 /// The share of the commands that are forced, per mille.
 const FORCED_PER_MILLE: u32 = 100;
+/// The share of the CLI's member commands that exchange a voter while some node has no vote, per mille.
+const EXCHANGE_PER_MILLE: u32 = 400;
 
 impl MultiLogCluster {
     pub(super) fn administer(&mut self) -> CheckResult {
@@ -34,6 +37,9 @@ impl MultiLogCluster {
     fn run_administrator(&mut self, actor: Actor) -> CheckResult {
         if self.operations.contains_key(&actor) {
             return Ok(());
+        }
+        if let Some(operation) = self.resume_command(actor) {
+            return self.begin_operation(actor, self.all_hosts(), operation);
         }
         let Some((host, default)) = self.leader(DEFAULT_LOG) else {
             return Ok(());
@@ -80,6 +86,11 @@ impl MultiLogCluster {
         let feature = self.plan.features.get(random.index(self.plan.features.len().max(1)))?;
         Some(match feature {
             ControlFeature::Members | ControlFeature::SelfJoin => {
+                if self.plan.uses_cli()
+                    && let Some(exchange) = draw_exchange(default.newest(), self.hosts(), random)
+                {
+                    return Some(exchange.of(DEFAULT_LOG));
+                }
                 let edit = match (default.newest().member(host.node()), random.below(8)) {
                     (None, _) => MemberEdit::Add,
                     (Some(member), 0..6) if member.role != Role::Voter => MemberEdit::SetRole(Role::Voter),
@@ -186,6 +197,25 @@ impl MultiLogCluster {
         };
         cluster.is_lost(host) && !is_automatic && self.leader(log).is_some_and(|(_, own)| is_member(own))
     }
+}
+
+/// Sometimes returns a command that gives one of the `hosts` without a vote the place of a random voter.
+fn draw_exchange(
+    cluster: &Configuration,
+    hosts: impl Iterator<Item = NodeIndex>,
+    random: &mut Random,
+) -> Option<CommandKind> {
+    let old = random.pick(cluster.members());
+    let lacks_vote = |host: &NodeIndex| cluster.member(host.node()).is_none_or(|member| !member.role.votes());
+    let candidates = Vec::from_iter(hosts.filter(lacks_vote));
+    if !old.role.votes() || candidates.is_empty() || !random.chance(EXCHANGE_PER_MILLE) {
+        return None;
+    }
+    let new = *random.pick(&candidates);
+    Some(CommandKind::Member(
+        NodeIndex::of(old.node),
+        MemberEdit::ExchangeFor(new),
+    ))
 }
 
 /// Returns the commands that can remove a blocker.

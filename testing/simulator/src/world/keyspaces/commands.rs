@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use control::assessment::{Change, Reconfiguration, Risk, SEAL_COMMITS, assess, check_deletion, may_affect};
+use control::recovery::follow_demotions;
 use control::system_chooser::SystemChooser;
 use control::view::{ClusterView, LogView};
 use quorum::goal::{SurvivalGoal, Survive};
 use quorum::{Configuration, Member, Proposal, Role, SystemSpec};
 use storage::machine::{Command, DeletionCommand, GoalCommand, KeyspaceChange, PlacementCommand};
 
-use super::operations::Decision;
+use super::operations::{Actor, Decision};
 use super::placements::placement_rule;
 use super::polling::select;
 use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
@@ -56,9 +57,14 @@ pub(super) enum CommandKind {
 pub(super) enum MemberEdit {
     Add,
     Remove,
+    /// Removes the member, and makes this node a voter in the same change. It need not be a member yet.
+    ExchangeFor(NodeIndex),
     ReplaceDisk,
     SetRole(Role),
-    Relabel { region: String, zone: String },
+    Relabel {
+        region: String,
+        zone: String,
+    },
 }
 
 impl CommandKind {
@@ -68,9 +74,18 @@ impl CommandKind {
 }
 
 impl MultiLogCluster {
-    pub(super) fn decide_command(&mut self, view: &ClusterView, command: &AdminCommand, is_forced: bool) -> Decision {
+    pub(super) fn decide_command(
+        &mut self,
+        actor: Actor,
+        view: &ClusterView,
+        command: &AdminCommand,
+        is_forced: bool,
+    ) -> Decision {
         let (log, number, name) = (command.log, command.log as u64, keyspace_name(command.log));
-        let Some(subject) = view.log(name) else { return Ok(None) };
+        let Some(subject) = view.log(name) else {
+            self.stepped_commands.remove(&actor);
+            return Ok(None);
+        };
         let propose = |log, change| Ok(Some((log, LogRequest::Propose(Command::Keyspace(change).encode()))));
         let (change, target, request) = match command.kind.clone() {
             CommandKind::Delete { seals } => {
@@ -102,7 +117,10 @@ impl MultiLogCluster {
                 self.tally.coverage.hit(CoveragePoint::Undeleted);
                 return propose(DEFAULT_LOG, KeyspaceChange::Undelete { number });
             }
-            _ if subject.is_deleted() => return Ok(None),
+            _ if subject.is_deleted() => {
+                self.stepped_commands.remove(&actor);
+                return Ok(None);
+            }
             CommandKind::SetHome(region) => return propose(log, KeyspaceChange::Home { region }),
             CommandKind::EndGoal => return Ok(Some((log, LogRequest::Propose(GoalCommand::End.encode())))),
             CommandKind::SetGoal { survive, adapt } => {
@@ -125,9 +143,12 @@ impl MultiLogCluster {
                 )
             }
             CommandKind::Member(..) | CommandKind::SetSystem(_) | CommandKind::DropRemoved => {
-                let Some(next) = self.next_configuration(view, subject, &command.kind) else {
-                    return Ok(None);
+                let next = if self.plan.uses_cli() {
+                    self.next_step(actor, view, command, is_forced)
+                } else {
+                    self.next_configuration(view, subject, &command.kind)
                 };
+                let Some(next) = next else { return Ok(None) };
                 let request = LogRequest::Reconfigure(next.clone(), Risk::waivers(ACCEPTED_RISKS));
                 let change = Reconfiguration {
                     destroys_removed: self.plan.destroys_removed(),
@@ -137,12 +158,20 @@ impl MultiLogCluster {
             }
         };
         if !self.admit(view, command, &change, is_forced)? {
+            self.stepped_commands.remove(&actor);
             return Ok(None);
         }
+        if let Change::Reconfigure(_) = change {
+            self.announce_goal(log, subject.goal.as_ref().map(|goal| goal.survive));
+        }
+        let is_removed = |host: NodeIndex| match &change {
+            Change::Reconfigure(change) => change.next.member(host.node()).is_none(),
+            _ => false,
+        };
         match command.kind {
             CommandKind::Member(_, MemberEdit::Relabel { .. }) => self.tally.coverage.hit(CoveragePoint::Relabelled),
             CommandKind::Member(host, MemberEdit::ReplaceDisk) => self.record_repair(view, log, host, false),
-            CommandKind::Member(host, MemberEdit::Remove) => {
+            CommandKind::Member(host, MemberEdit::Remove | MemberEdit::ExchangeFor(_)) if is_removed(host) => {
                 let keeps_replica = log != DEFAULT_LOG || !self.plan.destroys_removed();
                 self.record_repair(view, log, host, keeps_replica);
             }
@@ -166,6 +195,7 @@ impl MultiLogCluster {
         });
         let assessment = assess(&polled, change);
         let Err(refusal) = assessment.admit(ACCEPTED_RISKS) else {
+            self.announce_risks(&assessment);
             return Ok(true);
         };
         self.log_control(|| format!("findings: {refusal}"));
@@ -182,6 +212,7 @@ impl MultiLogCluster {
             return Ok(false);
         }
         self.tally.coverage.hit(CoveragePoint::RiskAccepted);
+        self.announce_risks(&assessment);
         for (log, record) in self.records.iter_mut().enumerate() {
             record.is_sacrificed |= refusal.findings.iter().any(|finding| finding.log == keyspace_name(log));
         }
@@ -189,7 +220,12 @@ impl MultiLogCluster {
     }
 
     /// Returns the configuration that a command asks for, if it is valid and changes something.
-    fn next_configuration(&self, view: &ClusterView, subject: &LogView, kind: &CommandKind) -> Option<Configuration> {
+    pub(super) fn next_configuration(
+        &self,
+        view: &ClusterView,
+        subject: &LogView,
+        kind: &CommandKind,
+    ) -> Option<Configuration> {
         let present = subject.newest()?;
         let next = match kind {
             CommandKind::Member(host, edit) => {
@@ -201,11 +237,16 @@ impl MultiLogCluster {
                     });
                 }
                 let chooser = SystemChooser::of(subject, &view.round_trips);
-                chooser.with_members(present, members).ok()?
+                if self.plan.uses_cli() {
+                    chooser.with_named_members(present, members).ok()?
+                } else {
+                    chooser.with_members(present, members).ok()?
+                }
             }
             CommandKind::SetSystem(system) => {
                 let proposal = Proposal {
                     system: system.clone(),
+                    members: (self.without_lost_voters(view, subject)).unwrap_or_else(|| present.members().to_vec()),
                     ..present.proposal().clone()
                 };
                 present.followed_by(proposal).ok()?
@@ -221,6 +262,20 @@ impl MultiLogCluster {
         (!next.is_same(present)).then_some(next)
     }
 
+    /// Returns the members that `synod quorum apply --system` gives a blocked keyspace after a recovery. These runs
+    /// have no record of one, so the nodes that do not vote in `default` stand for its lost nodes.
+    fn without_lost_voters(&self, view: &ClusterView, subject: &LogView) -> Option<Vec<Member>> {
+        let blocker = self.blocker(subject.row.as_ref()?.number as usize)?;
+        if !self.plan.uses_cli() || !blocker.needs_administrator() {
+            return None;
+        }
+
+        let (cluster, voting) = (view.default.newest()?.members(), view.default.voting.as_ref()?);
+        let lost = cluster.iter().filter(|member| !voting.contains(&member.node));
+        let lost = Vec::from_iter(lost.map(|member| member.name.clone()));
+        follow_demotions(subject.newest()?.members(), cluster, &lost)
+    }
+
     fn edit_members(&self, present: &Configuration, host: NodeIndex, edit: &MemberEdit) -> Option<Vec<Member>> {
         let mut members = present.members().to_vec();
         let at = members.iter().position(|member| member.node == host.node());
@@ -232,6 +287,16 @@ impl MultiLogCluster {
                 ..self.plan.configuration.members()[host.index()].clone()
             }),
             MemberEdit::Remove => drop(members.remove(at?)),
+            MemberEdit::ExchangeFor(new) => {
+                members.remove(at?);
+                match members.iter_mut().find(|member| member.node == new.node()) {
+                    Some(member) => member.role = Role::Voter,
+                    None => members.push(Member {
+                        incarnation: present.next_incarnation(new.node()),
+                        ..self.plan.configuration.members()[new.index()].clone()
+                    }),
+                }
+            }
             MemberEdit::ReplaceDisk => members[at?].incarnation = incarnation,
             MemberEdit::SetRole(role) => members[at?].role = role,
             MemberEdit::Relabel { region, zone } => (members[at?].region, members[at?].zone) = (region, zone),
@@ -248,10 +313,13 @@ fn deletion_request(command: DeletionCommand) -> (usize, LogRequest) {
 /// replica on it, or may get one.
 fn is_affected(view: &ClusterView, command: &AdminCommand, change: &Change, log: &LogView) -> bool {
     match (&command.kind, change, &log.row) {
-        (CommandKind::Member(host, _), Change::Reconfigure(change), Some(row)) if command.log == DEFAULT_LOG => {
-            let configurations = view.default.newest().into_iter().chain([&change.next]);
-            let mut entries = configurations.filter_map(|cluster| cluster.member(host.node()));
-            assessment::has_replica(log, host.node()) || entries.any(|member| row.allows(&member.region))
+        (CommandKind::Member(host, edit), Change::Reconfigure(change), Some(row)) if command.log == DEFAULT_LOG => {
+            let concerns = |host: &NodeIndex| {
+                let configurations = view.default.newest().into_iter().chain([&change.next]);
+                let mut entries = configurations.filter_map(|cluster| cluster.member(host.node()));
+                assessment::has_replica(log, host.node()) || entries.any(|member| row.allows(&member.region))
+            };
+            concerns(host) || matches!(edit, MemberEdit::ExchangeFor(new) if concerns(new))
         }
         _ => log.name() == keyspace_name(command.log),
     }

@@ -14,6 +14,7 @@ use quorum::{Clause, Configuration, Count, Member, NodeId, Phase, Proposal, Syst
 use storage::machine::GoalCommand;
 
 use super::machines::Power;
+use super::risks::check_shrinking;
 use super::{DEFAULT_LOG, MultiLogCluster, catalogue_row, keyspace_name};
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
@@ -217,9 +218,10 @@ impl MultiLogCluster {
         })
     }
 
-    /// S4, V6, G1, G2: checks a change that a leader makes by itself.
+    /// S4, V6, M16, G1, G2: checks a change that a leader makes by itself.
     fn check_automatic_change(&mut self, log: usize, view: &LeaderView, change: &Reconfiguration) -> CheckResult {
         let (present, next) = (view.present, &change.next);
+        self.announce_goal(log, view.goal.map(|goal| goal.survive));
         let point = match &change.purpose {
             Purpose::Members { cluster, .. } => {
                 self.records[log].followed.on_requested(next, *cluster);
@@ -231,6 +233,9 @@ impl MultiLogCluster {
                     next.proposal(),
                     view.in_maintenance
                 );
+                if view.goal.is_none() {
+                    check_shrinking(present, next)?;
+                }
                 match view.goal {
                     _ if next.is_same(present) => CoveragePoint::PlacementFenced,
                     Some(_) => CoveragePoint::MembersChangedUnderGoal,

@@ -32,7 +32,7 @@ impl MultiLogCluster {
             own.status.handing_over.is_none().then_some(host)
         };
         let leaders = Vec::from_iter(logs.iter().filter_map(resting_leader));
-        if leaders.len() < logs.len() || !self.operations.is_empty() {
+        if leaders.len() < logs.len() || !self.operations.is_empty() || !self.stepped_commands.is_empty() {
             return Ok(());
         }
         let mut followers = Vec::from_iter(

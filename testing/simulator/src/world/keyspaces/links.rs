@@ -47,30 +47,18 @@ impl MultiLogCluster {
         placements.any(|placement| !placement.met) || self.logs.iter().any(|log| log.ledger().unretired().count() > 1)
     }
 
-    pub(super) fn stays_connected(&self, log: usize) -> bool {
+    fn stays_connected(&self, log: usize) -> bool {
         let possible = || self.logs[log].ledger().possible();
         let is_member = |host: NodeIndex| possible().any(|known| known.member(host.node()).is_some());
         let mut links = (self.cut_links.iter()).filter(|(from, to)| is_member(*from) && is_member(*to));
-        // M15: an admitted `MemberRemove` takes a node from every log, although only `default` has a request for that.
-        let stays = |via: NodeIndex| !self.awaits_destruction(via);
-        links.all(|(from, to)| possible().all(|known| self.forwarders(*from, *to, Some(known)).any(stays)))
+        links.all(|(from, to)| possible().all(|known| self.find_forwarder(*from, *to, Some(known)).is_some()))
     }
 
+    /// Returns a running node that has direct links to both ends, and is a member of `among` if that is given.
     fn find_forwarder(&self, from: NodeIndex, to: NodeIndex, among: Option<&Configuration>) -> Option<NodeIndex> {
-        self.forwarders(from, to, among).next()
-    }
-
-    /// Returns the running nodes that have direct links to both ends, and are members of `among` if that is given.
-    fn forwarders(
-        &self,
-        from: NodeIndex,
-        to: NodeIndex,
-        among: Option<&Configuration>,
-    ) -> impl Iterator<Item = NodeIndex> {
-        let permitted = self
-            .hosts()
-            .filter(move |via| among.is_none_or(|known| known.member(via.node()).is_some()));
-        permitted.filter(move |via| self.is_direct(from, *via) && self.is_direct(*via, to))
+        let is_permitted = |via: NodeIndex| among.is_none_or(|known| known.member(via.node()).is_some());
+        self.hosts()
+            .find(|via| is_permitted(*via) && self.is_direct(from, *via) && self.is_direct(*via, to))
     }
 
     fn is_direct(&self, from: NodeIndex, to: NodeIndex) -> bool {

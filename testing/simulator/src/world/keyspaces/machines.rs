@@ -107,14 +107,19 @@ impl MultiLogCluster {
         Ok(())
     }
 
-    /// Destroys the disk of a removed node as soon as the node reports that no log needs it.
-    fn decommission(&mut self, host: NodeIndex) -> CheckResult {
+    /// Returns the logs that need a removed node, as that node reports them.
+    pub(super) fn logs_needing(&self, host: NodeIndex) -> Vec<String> {
         let open = (0..self.logs.len()).filter(|log| self.logs[*log].is_open(host));
         let replicas = open.map(|log| LocalReplica {
             log: keyspace_name(log).to_owned(),
             is_retired: (self.logs[log].view(host)).is_some_and(|own| own.status.may_stop.is_some()),
         });
-        if !logs_needing_node(replicas).is_empty() {
+        logs_needing_node(replicas)
+    }
+
+    /// Destroys the disk of a removed node as soon as the node reports that no log needs it.
+    fn decommission(&mut self, host: NodeIndex) -> CheckResult {
+        if !self.logs_needing(host).is_empty() {
             return Ok(());
         }
         self.log_control(|| format!("{host} is decommissioned"));

@@ -7,9 +7,10 @@
 //! | modules | content |
 //! |---|---|
 //! | `controllers`, `replicas`, `maintenance`, `self_join` | the executors |
-//! | `admin`, `commands`, `placements` | the administrator |
-//! | `operations`, `polling` | requests that need a view of all logs |
+//! | `admin`, `commands`, `steps`, `placements` | the administrator |
+//! | `operations`, `polling`, `removal` | requests that need a view of all logs |
 //! | `machines`, `faults`, `links`, `offline_removal` | what the logs of a node share, and the faults of that |
+//! | `risks` | the check that no log becomes more fragile unannounced |
 //! | `damage`, `recovery`, `lasting_faults` | the checks that quorums are kept, and that all logs settle and keep committing |
 
 mod admin;
@@ -26,8 +27,11 @@ mod operations;
 mod placements;
 mod polling;
 mod recovery;
+mod removal;
 mod replicas;
+mod risks;
 mod self_join;
+mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -36,6 +40,7 @@ use control::links::LinkReport;
 use quorum::latency::RoundTrips;
 use quorum::{Configuration, NodeSet};
 use storage::machine::{Keyspace, Keyspaces};
+use test_common::fatal_failures::RiskOracle;
 use test_common::random::{Random, RandomStream};
 
 use crate::node_index::NodeIndex;
@@ -56,6 +61,7 @@ use machines::Machine;
 use offline_removal::OfflineRemoval;
 use operations::{Actor, RunningOperation};
 use placements::DelayedChange;
+use steps::SteppedCommand;
 
 /// The index of the log of `default`. The index of every other log is the number of its keyspace.
 const DEFAULT_LOG: usize = 0;
@@ -87,8 +93,10 @@ pub(crate) struct MultiLogCluster {
     control: ControlPlan,
     logs: Vec<Cluster>,
     records: Vec<LogRecord>,
+    risk_oracles: Vec<RiskOracle>,
     machines: Vec<Machine>,
     operations: BTreeMap<Actor, RunningOperation>,
+    stepped_commands: BTreeMap<Actor, SteppedCommand>,
     /// The administrator's next command, instead of a random one.
     queued_command: Option<AdminCommand>,
     delayed_changes: BTreeMap<usize, DelayedChange>,
@@ -114,6 +122,7 @@ impl MultiLogCluster {
     pub(crate) fn new(plan: &Plan, lines_from: u64) -> MultiLogCluster {
         let logs = 0..=plan.keyspaces;
         let cluster = |log| Cluster::new(plan.for_log(log), u64::MAX);
+        let risk_oracle = |log| RiskOracle::new(plan.for_log(log).genesis().clone());
         let machine = |_| Machine {
             roster: vec![None; plan.keyspaces + 1],
             executors: logs.clone().map(|_| None).collect(),
@@ -123,8 +132,10 @@ impl MultiLogCluster {
             control: ControlPlan::draw(plan),
             logs: logs.clone().map(cluster).collect(),
             records: logs.clone().map(|_| LogRecord::default()).collect(),
+            risk_oracles: logs.clone().map(risk_oracle).collect(),
             machines: (0..plan.nodes()).map(machine).collect(),
             operations: BTreeMap::new(),
+            stepped_commands: BTreeMap::new(),
             queued_command: None,
             delayed_changes: BTreeMap::new(),
             offline_removal: None,
@@ -174,6 +185,7 @@ impl MultiLogCluster {
             self.hosts().try_for_each(|host| self.run_log_controller(log, host))?;
             let verdict = self.check_quorums_kept(log);
             self.logs[log].filter(verdict)?;
+            self.check_risks(log)?;
         }
         for log in self.keyspace_logs() {
             if self.plan.uses(ControlFeature::Placements) && !self.is_recovering {

@@ -1,20 +1,18 @@
 //! Runs the operations of the administrator and of the nodes, concurrently. Each polls a view at one node, decides
 //! from that view alone, and makes at most one request. A deletion repeats that after each seal.
 
-use control::assessment::is_complete;
 use control::change_lock::{Announcement, LockDecision, LockSurvey};
 use control::view::ClusterView;
-use paxos::Outcome;
-use quorum::{Epoch, NodeSet};
+use quorum::NodeSet;
 use storage::machine::reply::Reply;
 
-use super::commands::{AdminCommand, CommandKind, MemberEdit};
+use super::commands::{AdminCommand, CommandKind};
 use super::polling::{PollResult, ViewPoll};
+use super::removal::PendingRemoval;
 use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
 use crate::node_index::NodeIndex;
+use crate::plan::keyspaces::ControlFeature;
 use crate::verification::checker::{CheckResult, Violation};
-use crate::verification::coverage::CoveragePoint;
-use crate::world::clock::TrueTime;
 use crate::world::cluster::control_requests::{LogRequest, LogResponse, RequestHandle};
 
 /// Who runs an operation. Each runs one at a time.
@@ -65,17 +63,6 @@ enum OperationStage {
     Removing(PendingRemoval),
 }
 
-/// M15: a `MemberRemove` that is chosen, and returns once it has taken effect.
-#[derive(Copy, Clone)]
-struct PendingRemoval {
-    node: NodeIndex,
-    epoch: Epoch,
-    deadline: TrueTime,
-}
-
-/// The timeout of `MemberRemove`, in election timeouts.
-const REMOVAL_TIMEOUTS: u32 = 16;
-
 impl RunningOperation {
     fn announcement(&self) -> Option<Announcement> {
         match self.stage {
@@ -94,13 +81,16 @@ impl MultiLogCluster {
             return Ok(());
         }
         let host = *self.random.pick(&candidates);
-        let lock = match &operation {
-            Operation::Admin { command, .. } if self.plan.driver.has_two_administrators => Some(OperationLock {
-                announcement: Announcement::new(keyspace_name(command.log), self.random.next_u64()),
-                survey: LockSurvey::new(),
-            }),
+        let is_contended = self.plan.driver.has_two_administrators || self.plan.uses(ControlFeature::SelfJoin);
+        let locked = match &operation {
+            Operation::Admin { command, .. } if is_contended => Some(command.log),
+            Operation::Promote(_) => Some(DEFAULT_LOG),
             _ => None,
         };
+        let lock = locked.map(|log| OperationLock {
+            announcement: Announcement::new(keyspace_name(log), self.random.next_u64()),
+            survey: LockSurvey::new(),
+        });
         let stage = match lock {
             Some(_) => OperationStage::Locking { is_announced: true },
             None => OperationStage::Polling(self.begin_poll(host)?),
@@ -126,12 +116,16 @@ impl MultiLogCluster {
                 mut lock,
             } = self.operations.remove(&actor).expect("it is listed");
             let next = match stage {
-                OperationStage::Locking { is_announced: false } => Some(OperationStage::Locking { is_announced: true }),
+                OperationStage::Locking { is_announced: false } => {
+                    // As in the server, most time is spent pausing, so that the first in line finds a gap.
+                    let is_announced = !self.plan.uses(ControlFeature::SelfJoin) || self.random.chance(300);
+                    Some(OperationStage::Locking { is_announced })
+                }
                 OperationStage::Locking { .. } => Some(self.try_lock(host, lock.as_mut().expect("it is locking"))?),
                 OperationStage::Polling(poll) => match self.continue_poll(poll)? {
                     PollResult::Pending(poll) => Some(OperationStage::Polling(poll)),
                     PollResult::Complete(view) if lock.as_ref().is_none_or(|lock| self.confirms(host, lock)) => {
-                        self.decide(host, &operation, &view)?
+                        self.decide(actor, host, &operation, &view)?
                     }
                     PollResult::Complete(_) | PollResult::Failed => None,
                 },
@@ -146,14 +140,16 @@ impl MultiLogCluster {
                             *seals += 1;
                             Some(OperationStage::Polling(self.begin_poll(host)?))
                         } else {
-                            self.finish_operation(&operation, &response);
+                            self.finish_operation(actor, &operation, &response);
                             self.pending_removal(&operation, &response)
                                 .map(OperationStage::Removing)
                         }
                     }
                     None => Some(stage),
                 },
-                OperationStage::Removing(removal) => self.continue_removal(host, removal)?,
+                OperationStage::Removing(removal) => {
+                    self.continue_removal(host, removal)?.map(OperationStage::Removing)
+                }
             };
             let running = next.map(|stage| {
                 (
@@ -171,58 +167,12 @@ impl MultiLogCluster {
         Ok(())
     }
 
-    fn pending_removal(&self, operation: &Operation, response: &LogResponse) -> Option<PendingRemoval> {
-        let LogResponse::Answered(Outcome::Reconfigured { epoch, .. }) = response else {
-            return None;
-        };
-        Some(PendingRemoval {
-            node: self.destroyed_node(operation)?,
-            epoch: *epoch,
-            deadline: self.now + self.plan.tuning.election_timeout * REMOVAL_TIMEOUTS,
-        })
-    }
-
-    /// M15: returns the node that is destroyed if the operation succeeds.
-    fn destroyed_node(&self, operation: &Operation) -> Option<NodeIndex> {
-        let Operation::Admin { command, .. } = operation else {
-            return None;
-        };
-        let CommandKind::Member(node, MemberEdit::Remove) = command.kind else {
-            return None;
-        };
-        (command.log == DEFAULT_LOG && self.plan.destroys_removed()).then_some(node)
-    }
-
-    /// Returns whether a `MemberRemove` of `node` has passed its assessment, and has not returned yet.
-    pub(super) fn awaits_destruction(&self, node: NodeIndex) -> bool {
+    /// Returns whether an administrator waits for the response to a request.
+    pub(super) fn has_outstanding_request(&self) -> bool {
         self.operations.values().any(|running| {
-            let is_admitted = matches!(
-                running.stage,
-                OperationStage::Requested(..) | OperationStage::Removing(_)
-            );
-            is_admitted && self.destroyed_node(&running.operation) == Some(node)
+            matches!(running.operation, Operation::Admin { .. })
+                && matches!(running.stage, OperationStage::Requested(..))
         })
-    }
-
-    /// Destroys the removed node as soon as `host` would respond.
-    fn continue_removal(
-        &mut self,
-        host: NodeIndex,
-        removal: PendingRemoval,
-    ) -> Result<Option<OperationStage>, Violation> {
-        let default = &self.logs[DEFAULT_LOG];
-        // The node may already have been added again, with another disk.
-        let is_pending = self.now < removal.deadline && default.id(removal.node).incarnation.0 <= removal.epoch.0;
-        let Some(own) = default.view(host).filter(|_| is_pending) else {
-            return Ok(None);
-        };
-        let unretired = own.status.configurations.entries().iter().map(|(_, known)| known);
-        if !(is_complete(removal.epoch, unretired) || (host == removal.node && own.status.may_stop.is_some())) {
-            return Ok(Some(OperationStage::Removing(removal)));
-        }
-        self.log_control(|| format!("{} is destroyed after its removal", removal.node));
-        self.tally.coverage.hit(CoveragePoint::RemovedNodeDestroyed);
-        self.destroy_disk(removal.node).map(|()| None)
     }
 
     /// Returns the next stage of an announced operation, given the announcements of the nodes that `host` reaches.
@@ -258,6 +208,7 @@ impl MultiLogCluster {
 
     fn decide(
         &mut self,
+        actor: Actor,
         host: NodeIndex,
         operation: &Operation,
         view: &ClusterView,
@@ -265,7 +216,7 @@ impl MultiLogCluster {
         let voting = || Vec::from_iter(view.logs().map(|log| (log.name(), &log.voting)));
         self.log_control(|| format!("{host} decides {operation:?}; voting: {:?}", voting()));
         let decision = match operation {
-            Operation::Admin { command, is_forced } => self.decide_command(view, command, *is_forced),
+            Operation::Admin { command, is_forced } => self.decide_command(actor, view, command, *is_forced),
             Operation::Join(joiner) => self.decide_join(view, host, *joiner),
             Operation::Promote(learner) => Ok(self.decide_promotion(view, *learner)),
             Operation::RequestPermit(holder) => self.decide_permit(view, *holder),
@@ -300,56 +251,15 @@ impl MultiLogCluster {
         }
     }
 
-    fn finish_operation(&mut self, operation: &Operation, response: &LogResponse) {
+    fn finish_operation(&mut self, actor: Actor, operation: &Operation, response: &LogResponse) {
+        if response.is_success() {
+            self.on_step_chosen(actor);
+        }
         self.log_control(|| format!("{operation:?} ends; successful: {}", response.is_success()));
         if let (Operation::RequestPermit(holder), LogResponse::Applied(Ok(Reply::Permit { changed: true }))) =
             (operation, response)
         {
             self.schedule_maintenance(*holder);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::plan::swarm::Plan;
-
-    #[test]
-    fn no_link_fails_whose_only_forwarder_is_about_to_be_destroyed() {
-        // No event runs, so the plan only supplies the nodes.
-        let mut plan = Plan::new(0).with_keyspaces();
-        plan.driver.uses_etcd_removal = true;
-        let mut world = MultiLogCluster::new(&plan, u64::MAX);
-        (world.in_log(DEFAULT_LOG, |default| default.begin_run(true))).expect("the nodes start");
-
-        let [spoke, hub, other] = [0, 1, 2].map(NodeIndex);
-        for peer in world.hosts().filter(|peer| ![spoke, hub].contains(peer)) {
-            world.cut_links.extend([(spoke, peer), (peer, spoke)]);
-        }
-
-        let mut stays_connected = |node, is_admitted| {
-            let stage = if is_admitted {
-                let (epoch, deadline) = (Epoch(2), TrueTime::START);
-                OperationStage::Removing(PendingRemoval { node, epoch, deadline })
-            } else {
-                OperationStage::Locking { is_announced: true }
-            };
-            let operation = Operation::Admin {
-                command: CommandKind::Member(node, MemberEdit::Remove).of(DEFAULT_LOG),
-                is_forced: false,
-            };
-            let running = RunningOperation {
-                operation,
-                host: hub,
-                stage,
-                lock: None,
-            };
-            world.operations.insert(Actor::Administrator(0), running);
-            world.stays_connected(DEFAULT_LOG)
-        };
-        assert!(!stays_connected(hub, true));
-        assert!(stays_connected(other, true));
-        assert!(stays_connected(hub, false), "the assessment has to refuse this removal");
     }
 }

@@ -110,7 +110,7 @@ impl MultiLogCluster {
 
     /// Returns whether a log has the cluster's members inside its placement, each with its data and its current labels,
     /// and meets its goal. A purged keyspace must be erased.
-    fn is_at_target(&self, log: usize) -> bool {
+    pub(super) fn is_at_target(&self, log: usize) -> bool {
         let (cluster, row) = (&self.logs[log], self.chosen_row(log));
         let all = self.logs[DEFAULT_LOG].ledger().newest().members();
         let is_erased = |member: &Member| cluster.is_lost(NodeIndex::of(member.node));

@@ -1,6 +1,6 @@
 //! Executes the decisions of [`control::join`]: nodes with empty disks join, and new members promote themselves.
 
-use control::join::{JoinRequest, PromotionPlan, admit, promote, target_role};
+use control::join::{JoinRequest, PromotionPlan, admit, is_promoted, promote, target_role};
 use control::permits::may_hold;
 use control::view::ClusterView;
 use paxos::RiskWaivers;
@@ -15,9 +15,19 @@ use crate::world::cluster::control_requests::LogRequest;
 
 /// The mean number of rounds between two attempts of a node.
 const RETRY_INTERVAL_ROUNDS: u64 = 8;
+/// The region that no initial member is in, and the share of the joining nodes that are there, per mille.
+const NEW_REGION: &str = "new";
+const NEW_REGION_PER_MILLE: u32 = 500;
 
 impl MultiLogCluster {
     pub(super) fn run_self_join(&mut self, host: NodeIndex) -> CheckResult {
+        let default = &self.logs[DEFAULT_LOG];
+        if self.machines[host.index()].is_promotion_due
+            && (default.known_configuration(host)).is_some_and(|own| is_promoted(own.members(), default.id(host)))
+        {
+            self.machines[host.index()].is_promotion_due = false;
+        }
+
         let machine = &self.machines[host.index()];
         if machine.is_off() || machine.is_join_rejected || self.random.below(RETRY_INTERVAL_ROUNDS) > 0 {
             Ok(())
@@ -36,8 +46,13 @@ impl MultiLogCluster {
             // The node has got its identity from the administrator, and has closed the connection.
             return Ok(None);
         }
+        let mut member = self.plan.configuration.members()[joiner.index()].clone();
+        if self.random.chance(NEW_REGION_PER_MILLE) {
+            // Only a node that is no member gets the labels that it asks for.
+            NEW_REGION.clone_into(&mut member.region);
+        }
         let request = JoinRequest {
-            member: self.plan.configuration.members()[joiner.index()].clone(),
+            member,
             is_connected: false,
         };
         let polled = select(view, |row| may_hold(row, joiner.node()));
@@ -70,6 +85,7 @@ impl MultiLogCluster {
             return None;
         };
         self.tally.coverage.hit(CoveragePoint::SelfPromoted);
+        self.announce_goal(DEFAULT_LOG, view.default.goal.as_ref().map(|goal| goal.survive));
         Some((DEFAULT_LOG, LogRequest::Reconfigure(next, RiskWaivers::NONE)))
     }
 }

@@ -1,0 +1,93 @@
+//! M17: no log gets a new fatal failure unless the administrator was told. M16: no keyspace shrinks to sizes that one
+//! node stops, if majorities would do better.
+
+use control::assessment::Assessment;
+use quorum::goal::Survive;
+use quorum::{Configuration, Member, Proposal, QuorumSystem, SystemSpec};
+use test_common::fatal_failures::{Domain, Effect, fatal_failures};
+
+use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
+use crate::verification::checker::{CheckResult, Property, Violation, ensure};
+use crate::verification::coverage::CoveragePoint;
+
+impl MultiLogCluster {
+    /// Records the risks that a command reports when it is admitted: those that were accepted, and its warnings.
+    pub(super) fn announce_risks(&mut self, assessment: &Assessment) {
+        for (log, oracle) in self.risk_oracles.iter_mut().enumerate() {
+            let findings = assessment.findings.iter();
+            let own = findings.filter(|finding| finding.log == keyspace_name(log));
+            let warnings = assessment.warnings.iter();
+            let warned = warnings
+                .filter(|it| it.log == keyspace_name(log))
+                .filter_map(|it| it.risk);
+            for risk in own.filter_map(|finding| finding.risk()).chain(warned) {
+                oracle.announce(risk.name());
+            }
+        }
+    }
+
+    /// The goal to survive a zone states that a region may be fatal. The checker of G1 covers the smaller domains.
+    pub(super) fn announce_goal(&mut self, log: usize, survive: Option<Survive>) {
+        if survive == Some(Survive::Zone) {
+            self.risk_oracles[log].announce("one-region");
+        }
+    }
+
+    /// Checks the configurations that a log has chosen since the last call.
+    pub(super) fn check_risks(&mut self, log: usize) -> CheckResult {
+        let (cluster, oracle) = (&self.logs[log], &mut self.risk_oracles[log]);
+        for chosen in cluster.ledger().since(oracle.newest().epoch()) {
+            if !fatal_failures(chosen).is_subset(&fatal_failures(oracle.newest())) {
+                self.tally.coverage.hit(CoveragePoint::FatalFailureAdded);
+            }
+            cluster.filter(oracle.check(chosen).map_err(|risk| Violation {
+                property: Property::RiskAnnounced,
+                detail: format!("in {}, {risk}", keyspace_name(log)),
+            }))?;
+        }
+
+        if !oracle.is_settled() && self.has_executed_commands(log) {
+            self.risk_oracles[log].settle();
+        }
+        Ok(())
+    }
+
+    /// Returns whether no admitted command can still change a log.
+    fn has_executed_commands(&self, log: usize) -> bool {
+        let [cluster, own] = [DEFAULT_LOG, log].map(|log| self.logs[log].ledger());
+        let has_role = |member: &Member| {
+            let known = cluster.newest().member(member.node);
+            known.is_some_and(|known| known.role.votes() == member.role.votes())
+        };
+        !self.has_outstanding_request()
+            && [cluster, own].iter().all(|ledger| ledger.possible().count() == 1)
+            && own.newest().members().iter().all(has_role)
+            && self.is_at_target(log)
+    }
+}
+
+/// M16: checks a step with which a keyspace without a goal follows the cluster.
+pub(super) fn check_shrinking(present: &Configuration, next: &Configuration) -> CheckResult {
+    if !matches!(next.spec(), SystemSpec::Counts { .. }) || next.universe().len() >= present.universe().len() {
+        return Ok(());
+    }
+
+    let majority = Configuration::new(Proposal {
+        system: SystemSpec::Majority,
+        ..next.proposal().clone()
+    });
+    let majority = majority.expect("a majority is valid for any members");
+    let [before, with_sizes, with_majority] = [present, next, &majority].map(fatal_failures);
+    let survives_a_node =
+        [&before, &with_sizes, &with_majority].map(|all| all.iter().all(|it| it.domain != Domain::Node));
+    let majority_risks_writes = (with_majority.difference(&before)).any(|it| it.effect == Effect::LosesWrites);
+    ensure!(
+        survives_a_node != [true, false, true] || majority_risks_writes,
+        ShrinksSensibly,
+        "{} becomes {} in epoch {}, which one node can stop, although a majority would survive that",
+        present.spec(),
+        next.spec(),
+        next.epoch()
+    );
+    Ok(())
+}
