@@ -1,5 +1,5 @@
-//! Runs a command as a careful administrator would: accepts the risks that leave a node to spare, follows the advice of
-//! a refusal, and repeats the command until it succeeds or is clearly refused.
+//! Runs a command as a careful administrator would: accepts some of the risks that a refusal names, follows its advice,
+//! and repeats the command until it succeeds or is clearly refused.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -18,7 +18,10 @@ const COMMANDS_PARSE: &str = "the commands of the manual and of advice are valid
 const COMMANDS_END: &str = "a procedure of the manual succeeds, or is refused for a risk or by its dry run";
 
 /// The risks that leave every keyspace able to survive the loss of a node.
-const ACCEPTED_RISKS: [&str; 4] = ["one-zone", "one-region", "one-zone-stops", "one-region-stops"];
+pub(super) const SITE_RISKS: [&str; 4] = ["one-zone", "one-region", "one-zone-stops", "one-region-stops"];
+const NODE_RISKS: [&str; 2] = ["one-node-stops", "one-disk"];
+/// The share of the optional commands for which the risks of zones and regions are acceptable, per mille.
+const ACCEPTED_PER_MILLE: u32 = 700;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The assumed duration of a command that has not run yet.
 const TYPICAL_DURATION: Duration = Duration::from_millis(300);
@@ -62,6 +65,10 @@ impl Lifetime {
         self.history.note(&reply.stdout);
         if reply.code == Some(2) && reply.stderr.starts_with("error:") {
             return Err(Violation::new(COMMANDS_PARSE, format!("{line}: {}", reply.describe())).into());
+        }
+        // A command that is killed or times out may still take effect.
+        if !line.has("--dry-run") && reply.risks().is_empty() {
+            self.announce_risks(&reply.warned_risks());
         }
         if reply.is_success() && !line.has("--dry-run") {
             self.durations.insert(line.name(), begun.elapsed());
@@ -108,6 +115,7 @@ impl Lifetime {
 
     async fn persist(&mut self, original: CommandLine, may_be_refused: bool) -> DrillResult<Option<Reply>> {
         let (mut line, mut followed, mut failures) = (original.clone(), Vec::new(), 0);
+        let acceptable = self.draw_acceptable_risks(&line, may_be_refused);
         let mut begun = Instant::now();
         loop {
             let limit = self.time_limit(&line);
@@ -127,8 +135,11 @@ impl Lifetime {
                 self.counters.count_fault("command killed and repeated");
                 // A command that changes certificates may have got far enough to wait for them.
                 self.install_certificates()?;
-            } else if let Some(accepting) = accept_risks(&line, &reply, &[]) {
+            } else if let Some(accepting) = self.accept_risks(&line, &reply, &acceptable) {
                 line = accepting;
+            } else if acceptable.is_empty() && is_refused_only_for(&reply, &SITE_RISKS) {
+                self.counters.count_fault("risk declined");
+                return Ok(None);
             } else if self.repair_disturbance()? {
                 begun = Instant::now();
                 self.await_votes().await?;
@@ -149,6 +160,41 @@ impl Lifetime {
                 sleep(RETRY_DELAY).await;
             }
         }
+    }
+
+    /// Returns the risks that the administrator would accept for a command, if a refusal names them.
+    fn draw_acceptable_risks(&mut self, line: &CommandLine, may_be_refused: bool) -> Vec<&'static str> {
+        let name = line.name();
+        let creates = name == "keyspace create" || name == "backup restore";
+        if may_be_refused && !creates && !self.caution.chance(ACCEPTED_PER_MILLE) {
+            return Vec::new();
+        }
+
+        let mut risks = SITE_RISKS.to_vec();
+        if creates && !(self.tolerates_a_node && self.intent.lost.is_empty()) {
+            risks.extend(NODE_RISKS);
+        } else if name == "keyspace place" && self.random.chance(500) {
+            // Few regions often have fewer than three nodes.
+            risks.push("one-node-stops");
+        }
+        risks
+    }
+
+    /// Returns the command with the risks for which it was refused, if all of them are `acceptable`.
+    pub(super) fn accept_risks(
+        &mut self,
+        line: &CommandLine,
+        refusal: &Reply,
+        acceptable: &[&str],
+    ) -> Option<CommandLine> {
+        let risks = refusal.risks();
+        if !is_refused_only_for(refusal, acceptable) || risks.iter().any(|risk| line.has(risk)) {
+            return None;
+        }
+        self.announce_risks(&refusal.refused_risks());
+        Some(line.with(&String::from_iter(
+            risks.iter().map(|risk| format!(" --accept-risk {risk}")),
+        )))
     }
 
     /// Returns the time after which a command is killed.
@@ -233,12 +279,9 @@ impl Lifetime {
     }
 }
 
-/// Returns the command with the risks for which it was refused, if those are acceptable or among `more`.
-pub(super) fn accept_risks(line: &CommandLine, refusal: &Reply, more: &[&str]) -> Option<CommandLine> {
-    let risks = refusal.risks();
-    let is_new = |risk: &String| ACCEPTED_RISKS.iter().chain(more).any(|it| it == risk) && !line.has(risk);
-    let flags = String::from_iter(risks.iter().map(|risk| format!(" --accept-risk {risk}")));
-    (!risks.is_empty() && risks.iter().all(is_new)).then(|| line.with(&flags))
+fn is_refused_only_for(reply: &Reply, names: &[&str]) -> bool {
+    let risks = reply.risks();
+    !risks.is_empty() && risks.iter().all(|risk| names.contains(&risk.as_str()))
 }
 
 /// Returns whether a command has failed as the manual says that it does once its work is done.

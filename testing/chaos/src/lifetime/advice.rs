@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use super::administration::accept_risks;
+use super::administration::SITE_RISKS;
 use super::checks::CheckError;
 use super::command::{Advice, CommandLine, Reply};
 use super::{DrillResult, Lifetime};
@@ -71,7 +71,8 @@ impl Lifetime {
         let reply = self.execute(&line, TIMEOUT).await?;
         // The survivors of a recovery may be too few to spare a node.
         let more = (!self.intent.lost.is_empty()).then_some("one-node-stops");
-        if let Some(accepting) = accept_risks(&line, &reply, more.as_slice()) {
+        let acceptable = [&SITE_RISKS, more.as_slice()].concat();
+        if let Some(accepting) = self.accept_risks(&line, &reply, &acceptable) {
             self.execute(&accepting, TIMEOUT).await?;
         }
         followed.push(line);

@@ -9,6 +9,7 @@ use layout::Ports;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::timeout;
 
 use super::deployment::{CLUSTER, Deployment};
@@ -78,8 +79,15 @@ pub(super) struct Advice {
     pub(super) destructive: bool,
 }
 
+/// A risk that the output names for a keyspace.
+#[derive(Clone, Debug)]
+pub(super) struct NamedRisk {
+    pub(super) keyspace: String,
+    pub(super) risk: String,
+}
+
 /// The output of a command.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Reply {
     /// The exit code, or `None` if the command was killed.
     pub(super) code: Option<i32>,
@@ -94,8 +102,12 @@ impl Reply {
 
     /// Returns the result, or the last step.
     pub(super) fn json(&self) -> Value {
+        self.documents().last().unwrap_or_default()
+    }
+
+    fn documents(&self) -> impl Iterator<Item = Value> {
         let documents = serde_json::Deserializer::from_str(&self.stdout).into_iter();
-        documents.map_while(Result::ok).last().unwrap_or_default()
+        documents.map_while(Result::ok)
     }
 
     pub(super) fn parse<T: DeserializeOwned>(&self) -> Option<T> {
@@ -105,6 +117,28 @@ impl Reply {
     /// Returns the names of the risks that the command demands to be accepted.
     pub(super) fn risks(&self) -> Vec<String> {
         serde_json::from_value(self.json()["risks"].take()).unwrap_or_default()
+    }
+
+    /// Returns the risks that the command demands to be accepted, with their keyspaces.
+    pub(super) fn refused_risks(&self) -> Vec<NamedRisk> {
+        let (failure, risks) = (self.json(), self.risks());
+        risks.iter().flat_map(|risk| named_risks(&failure, risk)).collect()
+    }
+
+    /// Returns the risks of which any step of the command has warned.
+    pub(super) fn warned_risks(&self) -> Vec<NamedRisk> {
+        let mut risks = Vec::new();
+        for document in self.documents() {
+            for warning in document["warnings"].as_array().into_iter().flatten() {
+                risks.extend(
+                    warning["risk"]
+                        .as_str()
+                        .into_iter()
+                        .flat_map(|risk| named_risks(warning, risk)),
+                );
+            }
+        }
+        risks
     }
 
     /// Returns the advice of a failure or result, or that of all endpoints of `synod status`.
@@ -127,6 +161,24 @@ impl Reply {
             None => "killed".to_owned(),
         }
     }
+}
+
+/// Returns a risk for each of the `keyspaces` of an object.
+fn named_risks(object: &Value, risk: &str) -> Vec<NamedRisk> {
+    let keyspaces = Vec::<String>::deserialize(&object["keyspaces"]).unwrap_or_default();
+    let named = |keyspace| NamedRisk {
+        keyspace,
+        risk: risk.to_owned(),
+    };
+    keyspaces.into_iter().map(named).collect()
+}
+
+async fn read_all(pipe: Option<impl AsyncRead + Unpin>) -> std::io::Result<String> {
+    let mut bytes = Vec::new();
+    if let Some(mut pipe) = pipe {
+        pipe.read_to_end(&mut bytes).await?;
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 impl Deployment {
@@ -158,17 +210,23 @@ impl Deployment {
             // A killed command leaves its temporary files there.
             .env("TMPDIR", &self.directory)
             .envs(ca.exists().then_some(("ETCDCTL_CACERT", ca)))
-            .stdin(Stdio::null());
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
         let program = command.get_program().to_owned();
         let mut command = tokio::process::Command::from(command);
-        let Ok(output) = timeout(limit, command.kill_on_drop(true).output()).await else {
-            return Ok(Reply::default());
+        let failure = || format!("cannot run {}", program.display());
+        let mut child = command.kill_on_drop(true).spawn().with_context(failure)?;
+
+        // A command that is killed may have printed a warning by then.
+        let (stdout, stderr) = (read_all(child.stdout.take()), read_all(child.stderr.take()));
+        let exit = async {
+            match timeout(limit, child.wait()).await {
+                Ok(status) => Ok(status?.code()),
+                Err(_) => child.kill().await.map(|()| None),
+            }
         };
-        let output = output.with_context(|| format!("cannot run {}", program.display()))?;
-        Ok(Reply {
-            code: output.status.code(),
-            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
-            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
-        })
+        let (code, stdout, stderr) = tokio::try_join!(exit, stdout, stderr).with_context(failure)?;
+        Ok(Reply { code, stdout, stderr })
     }
 }

@@ -29,6 +29,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use test_common::fatal_failures::RiskOracle;
 use test_common::random::{Random, RandomStream};
 
 use crate::faults::{DrillError, FaultCounters};
@@ -75,6 +76,8 @@ impl LifetimePlan {
 struct Lifetime {
     deployment: Deployment,
     intent: Intent,
+    /// The number of each keyspace, and its known risks.
+    risk_oracles: BTreeMap<String, (u64, RiskOracle)>,
     /// The client of each keyspace, except that of the workload.
     writers: BTreeMap<String, RunningWriter>,
     workload: Option<Workload<WorkloadTarget>>,
@@ -91,6 +94,8 @@ struct Lifetime {
     random: Random,
     /// Draws everything whose count depends on timing, so that a seed repeats its procedures.
     timing: Random,
+    /// Draws which risks the administrator accepts, and whether it leaves a promotion to the node.
+    caution: Random,
     disturbance: Option<Disturbance>,
     /// The successful commands that may be repeated later, by their name.
     earlier: BTreeMap<String, Vec<CommandLine>>,
@@ -114,6 +119,7 @@ pub(crate) async fn run(config: RoundConfig<'_>, plan: LifetimePlan) -> anyhow::
     let mut lifetime = Lifetime {
         deployment: Deployment::new(config.directory, config.synod, config.plan.old_binary.clone())?,
         intent: Intent::default(),
+        risk_oracles: BTreeMap::new(),
         writers: BTreeMap::new(),
         workload: None,
         has_application: application::is_available(),
@@ -124,6 +130,7 @@ pub(crate) async fn run(config: RoundConfig<'_>, plan: LifetimePlan) -> anyhow::
         counters: FaultCounters::default(),
         random: Random::new(seed, RandomStream::Operator),
         timing: Random::new(seed, RandomStream::Faults),
+        caution: Random::new(seed, RandomStream::Goals),
         disturbance: None,
         earlier: BTreeMap::new(),
         durations: BTreeMap::new(),

@@ -2,6 +2,7 @@
 
 mod access;
 mod data;
+mod risks;
 mod settings;
 
 use std::collections::BTreeSet;
@@ -68,6 +69,7 @@ impl Lifetime {
         let names = Vec::from_iter(writers.filter(|name| self.writers.contains_key(name)));
         let name = self.sampler().pick(&names).clone();
         self.check_backup(&name).await?;
+        self.check_risks(&keyspaces).await?;
         self.tolerates_a_node = verdict.tolerates_a_node();
         Ok(verdict)
     }

@@ -7,17 +7,15 @@ use crate::lifetime::writer::Access;
 use crate::lifetime::{DrillResult, Lifetime};
 
 impl Lifetime {
-    /// Returns the flags for a new keyspace that must work now, even if the cluster survives no failure.
+    /// Returns the flags for a new keyspace that must work now, even if nodes are lost.
     pub(in crate::lifetime) fn flags_for_present_nodes(&self) -> String {
-        let risks = "--accept-risk one-node-stops --accept-risk one-disk";
-        match (self.intent.lost.is_empty(), self.tolerates_a_node) {
-            (true, true) => "--all-nodes --system majority".to_owned(),
-            (true, false) => format!("--all-nodes --system majority {risks}"),
-            (false, _) => format!(
-                "--regions {} --backup cluster --system majority {risks}",
-                self.regions().join(",")
-            ),
+        if self.intent.lost.is_empty() {
+            return "--all-nodes --system majority".to_owned();
         }
+        format!(
+            "--regions {} --backup cluster --system majority",
+            self.regions().join(",")
+        )
     }
 
     pub(in crate::lifetime) async fn create_keyspace(
@@ -107,13 +105,7 @@ impl Lifetime {
             return Ok(false);
         }
         let home = self.pick_home(&nodes);
-        // Few regions often have fewer than three nodes.
-        let risk = if self.random.chance(500) {
-            " --accept-risk one-node-stops"
-        } else {
-            ""
-        };
-        self.request(&format!("keyspace place {name} {placement} --home {home}{risk}"))
+        self.request(&format!("keyspace place {name} {placement} --home {home}"))
             .await
     }
 

@@ -19,6 +19,8 @@ const REMOVAL_ENDS: &str = "a removed node learns that it can be shut down";
 
 /// How long a removed node keeps running if it is not switched off at once.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(3);
+/// How long a new node gets to promote itself before the next procedure.
+const SELF_PROMOTION_DELAY: Duration = Duration::from_secs(4);
 
 impl Lifetime {
     /// Returns the flag that a change of the voters needs if the quorum system of `default` depends on their number.
@@ -59,7 +61,9 @@ impl Lifetime {
         let Some(id) = row.and_then(|row| row.split(',').next()) else {
             return Ok(false);
         };
+        let warnings = self.logged_warnings();
         let is_done = self.etcdctl(&format!("member {command} {id}")).await?.is_success();
+        self.announce_logged_risks(&warnings);
         if is_done {
             self.intent
                 .apply(&CommandLine::parse(&format!("member {command} n{node}")));
@@ -82,6 +86,11 @@ impl Lifetime {
         let regions = Vec::from_iter(REGIONS.into_iter().filter(|region| !is_lost(region)));
         let region = self.pick(regions).unwrap_or(REGIONS[0]);
         let node = self.add_node(region).await?;
+        if self.caution.chance(300) {
+            // The node promotes itself, unless that adds a risk.
+            tokio::time::sleep(SELF_PROMOTION_DELAY).await;
+            return Ok(true);
+        }
         self.promote(node).await
     }
 
