@@ -42,19 +42,11 @@ pub fn next_step(wanted: Survive, keyspace: DefaultKeyspace<'_>) -> Option<Initi
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn configuration(system: &str) -> Configuration {
-        let mut text = format!("epoch = 1\nsystem = \"{system}\"\n");
-        for node in 1..=3 {
-            text += &format!("[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"r{node}\"\n");
-            text += &format!("zone = \"z{node}\"\naddress = \"h:{node}\"\n");
-        }
-        Configuration::new(toml::from_str(&text).expect("a proposal")).expect("safe")
-    }
+    use crate::test_clusters::cluster;
 
     #[test]
     fn the_goal_is_applied_once_and_never_over_an_administrators_choice() {
-        let (initial, changed) = (configuration("majority"), configuration("counts 3/2"));
+        let (initial, changed) = (cluster("majority", "us eu ap"), cluster("counts 3/2", "us eu ap"));
         let step = |present, goal, has_home| {
             let keyspace = DefaultKeyspace {
                 initial: &initial,

@@ -55,6 +55,8 @@ pub mod replicas;
 pub mod serving;
 pub mod steps;
 pub mod system_chooser;
+#[cfg(test)]
+mod test_clusters;
 pub mod verdict;
 pub mod view;
 pub mod vote_check;

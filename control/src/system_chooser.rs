@@ -6,7 +6,7 @@
 mod exchange;
 mod shrinking;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use std::collections::BTreeMap;
 

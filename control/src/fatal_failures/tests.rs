@@ -1,6 +1,6 @@
 use super::*;
 use crate::mutant;
-use crate::system_chooser::tests::cluster;
+use crate::test_clusters::cluster;
 
 const STOPS: Effect = Effect::Stops(Phase::Two);
 

@@ -85,7 +85,7 @@ mod tests {
     use quorum::Role;
 
     use super::*;
-    use crate::system_chooser::tests::cluster;
+    use crate::test_clusters::cluster;
 
     /// Promotes the learners n5 in `eu` and n6 in `us`, and removes the nodes in `removed`.
     fn exchange(system: &str, removed: &[u64]) -> Option<String> {
