@@ -24,6 +24,7 @@ UNEVEN: Object = {
     "region": "eu-1",
 }
 MCS = UNEVEN | {"network": "mcs"}
+ADDED = MCS | {"region": "sa-1", "addedRegions": ["sa-1"], "addedNodes": [11, 12]}
 EXPRESSION = '2 of (majority@us-1, majority@"eu-1",\n  any@ap-1)'
 # The values of every shipped quorum system, of an expression, and of both goals.
 SYSTEMS: list[Object] = [
@@ -94,6 +95,18 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         },
     ),
     (
+        ADDED | {"certificates": "cert-manager", "tls": {"enabled": True}, "spread": "machines"},
+        [],
+        {
+            "StatefulSet/synod spec replicas": 2,
+            f"{POD} topologySpreadConstraints 0 minDomains": 2,
+            "ConfigMap/synod-region data reluctance": "3",
+            "ConfigMap/synod-security data client_port_operations": "false",
+            "Certificate/synod-0 spec uris": ["spiffe://example/region/sa-1/node/11"],
+            "Certificate/synod-tls spec dnsNames -1": "*.sa-1.synod-peers.synod.svc.clusterset.local",
+        },
+    ),
+    (
         {"regions": [{"name": "eu-1", "nodes": 5}]},
         [],
         {
@@ -142,6 +155,10 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"topology": "weighted-2-2-1/b", "regions": [{"name": "a", "nodes": 3}, "b"]}, "two nodes in the first region"),
     (UNEVEN | {"topology": "grid-3x3"}, "the only node of ap-1 would commit alone"),
     ({"manifests": MANIFESTS, "network": "mcs"}, "omit"),
+    (ADDED | {"addedNodes": []}, "list the nodes of the added region sa-1"),
+    (ADDED | {"addedNodes": [8]}, "node 8 is the initial member ap-1-0"),
+    (ADDED | {"addedRegions": ["sa-1", "us-1"]}, "us-1 is listed twice, or is in regions"),
+    ({"addedRegions": ["sa-1"], "region": "sa-1", "addedNodes": [4]}, "network: several regions need one of"),
 ]
 
 
@@ -243,6 +260,18 @@ def running_pods_keep_valid_settings(synod: str) -> Iterator[str]:
         yield f"after a region was appended, running pods could not restart: {error}"
 
 
+def added_region_has_the_same_settings() -> Iterator[str]:
+    for network, (needed, host) in NETWORKS.items():
+        values = needed | {"network": network, "quorumSystem": EXPRESSION, "survive": "region"}
+        added = template(ADDED | values)
+        if settings_text(added) != settings_text(template(UNEVEN | values)):
+            yield f"with {network}, an added region has other settings"
+        variables = named(added, "StatefulSet", "synod")["spec"]["template"]["spec"]["containers"][0]["env"]
+        address = host.replace("us-1", "sa-1").replace("synod-0", "synod-$(POD_INDEX)") + ":7400"
+        if {"name": "SYNOD_SELF_JOIN_ADDRESS", "value": address} not in variables:
+            yield f"with {network}, the pods of an added region lack the address {address}"
+
+
 def dashboards_are_complete() -> Iterator[str]:
     objects = template({"monitoring": {"dashboards": True}})
     found = {
@@ -259,4 +288,5 @@ def faults(synod: str, made: list[Object]) -> Iterator[str]:
     yield from networks_and_systems_are_independent(synod, made)
     yield from unsafe_system_writes_nothing(synod)
     yield from running_pods_keep_valid_settings(synod)
+    yield from added_region_has_the_same_settings()
     yield from dashboards_are_complete()

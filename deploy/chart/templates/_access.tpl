@@ -37,7 +37,7 @@
   {{- end }}
 
   {{- /* The settings file gives only the first client URLs. The variable also corrects them when TLS is turned on or off later. */}}
-  {{- if or $config.tls (contains "SYNOD_ADVERTISE_CLIENT_URL" (toJson $running.spec)) }}
+  {{- if or $config.tls $config.addedPod (contains "SYNOD_ADVERTISE_CLIENT_URL" (toJson $running.spec)) }}
     {{- $address := printf "synod.%s.svc:2379" $config.namespace }}
     {{- if eq $config.network "host-network" }}{{ $address = printf "synod-$(POD_INDEX).%s.%s:2379" $config.region $config.domain }}{{ end }}
     {{- range $config.members }}

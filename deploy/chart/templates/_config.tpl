@@ -342,7 +342,7 @@ in Argo CD, but a bootstrap deadline in the future can, and so can a namespace w
   {{- $running := lookup "apps/v1" "StatefulSet" $config.namespace "synod" }}
   {{- $bootstraps := and $config.bootstrapUntil ((toDate "2006-01-02T15:04:05Z07:00" $config.bootstrapUntil).After now) }}
   {{- /* An added region has no deadline, but no older chart could install a fourth one. */}}
-  {{- $isAdded := ge (int $config.reluctance) 3 }}
+  {{- $isAdded := or $config.addedPod (ge (int $config.reluctance) 3) }}
   {{- $hasNoDisks := $config.seesCluster }}
   {{- range $index, $_ := $config.nodes }}
     {{- $hasNoDisks = and $hasNoDisks (not (lookup "v1" "PersistentVolumeClaim" $config.namespace (print "data-synod-" $index))) }}

@@ -14,13 +14,13 @@ Unless stated otherwise, the arguments are the root context, the configuration, 
   {{- $_ := set $preset "name" $name }}
 
   {{- with $values.cluster }}{{ $_ := set $config "cluster" . }}{{ end }}
-  {{- range list "regions" "members" "network" "system" "goal" }}{{ include (print "synod.layout." .) (append $ $preset) }}{{ end }}
+  {{- range list "regions" "members" "addedRegion" "network" "system" "goal" }}{{ include (print "synod.layout." .) (append $ $preset) }}{{ end }}
   {{- $_ := set $config.certificates "source" $preset.certificates }}
   {{- $_ := set $config.monitoring "enabled" $preset.monitoring }}
   {{- with $preset.storage }}{{ include "synod.usePreset" (list $config .) }}{{ end }}
 {{- end }}
 
-{{- /* Sets .regions, each with its name, nodes and location, and .region. */ -}}
+{{- /* Sets .regions, each with its name, nodes and location, .addedRegions and .region. */ -}}
 {{- define "synod.layout.regions" }}
   {{- $values := (first .).Values }}
   {{- $config := index . 1 }}
@@ -45,6 +45,14 @@ Unless stated otherwise, the arguments are the root context, the configuration, 
     {{- fail (printf "regions: %s takes two or more; one region needs the topology one-cluster, or none" $preset.name) }}
   {{- end }}
 
+  {{- $added := list }}
+  {{- range $given := $values.addedRegions }}
+    {{- if kindIs "string" $given }}{{ $given = dict "name" $given }}{{ end }}
+    {{- if has $given.name $names }}{{ fail (printf "addedRegions: %s is listed twice, or is in regions" $given.name) }}{{ end }}
+    {{- $added = append $added (dict "name" $given.name "location" ($given.location | default $given.name)) }}
+    {{- $names = append $names $given.name }}
+  {{- end }}
+
   {{- $suffix := $values.topology | default "" | splitList "/" | rest | join "/" }}
   {{- $region := or $values.region $suffix (ternary (first $names) "" (eq (len $names) 1)) }}
   {{- if not $region }}
@@ -52,7 +60,7 @@ Unless stated otherwise, the arguments are the root context, the configuration, 
   {{- else if not (has $region $names) }}
     {{- fail (printf "%s: %s is not in regions; give one of %s" (ternary "topology" "region" (empty $values.region)) $region (join ", " $names)) }}
   {{- end }}
-  {{- $_ := set (set $config "regions" $regions) "region" $region }}
+  {{- $_ := set (set (set $config "regions" $regions) "addedRegions" $added) "region" $region }}
 {{- end }}
 
 {{- /* Numbers the members in the order of the regions, and finds those of this region. */ -}}
@@ -78,6 +86,25 @@ Unless stated otherwise, the arguments are the root context, the configuration, 
   {{- $_ := set $config "members" $members }}
 {{- end }}
 
+{{- /*
+A region that was added after the bootstrap has no initial members: addedNodes lists all its nodes, and its settings file is that of
+the other regions. Its pods cannot derive their peer addresses from that file.
+*/ -}}
+{{- define "synod.layout.addedRegion" }}
+  {{- $values := (first .).Values }}
+  {{- $config := index . 1 }}
+  {{- range $index, $region := $config.addedRegions }}
+    {{- if eq .name $config.region }}
+      {{- if not $values.addedNodes }}
+        {{- fail (printf "addedNodes: list the nodes of the added region %s, with numbers that no region has used" .name) }}
+      {{- end }}
+      {{- $_ := set $config "addedPod" (dict "region" .name "location" .location "pod" "$(POD_INDEX)") }}
+      {{- $_ := set (set $config "nodes" list) "minDomains" (min (len $values.addedNodes) 3) }}
+      {{- $_ := set $config "reluctance" (add (len $config.regions) $index) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
 {{- define "synod.layout.network" }}
   {{- $values := (first .).Values }}
   {{- $config := index . 1 }}
@@ -85,7 +112,8 @@ Unless stated otherwise, the arguments are the root context, the configuration, 
   {{- $network := or $values.network $preset.network "" }}
   {{- $isPresetNetwork := eq $network ($preset.network | default "") }}
   {{- $usesDomain := has $network (list "lb-per-pod" "host-network") }}
-  {{- if and (not $network) (gt (len $config.regions) 1) }}
+  {{- $regions := concat $config.regions $config.addedRegions }}
+  {{- if and (not $network) (gt (len $regions) 1) }}
     {{- fail "network: several regions need one of mcs, mcs-gke, lb-per-pod and host-network" }}
   {{- else if and $values.domain (not $usesDomain) }}
     {{- fail (printf "domain: the peer addresses of %s use no domain" ($network | default "a single Kubernetes cluster")) }}
@@ -94,11 +122,14 @@ Unless stated otherwise, the arguments are the root context, the configuration, 
   {{- end }}
   {{- with $values.domain }}{{ $_ := set $config "domain" . }}{{ end }}
   {{- $_ := set (set $config "network" $network) "networkPolicy" (ne $network "host-network") }}
+  {{- with $config.addedPod }}
+    {{- $_ := set $config.settings "self_join.address" (print (include "synod.peerHost" (list $config .)) ":7400") }}
+  {{- end }}
 
   {{- if $isPresetNetwork }}
-    {{- if and $preset.peerRanges (not $values.peerRanges) (gt (len $config.regions) (len $preset.regions)) }}
+    {{- if and $preset.peerRanges (not $values.peerRanges) (gt (len $regions) (len $preset.regions)) }}
       {{- $reason := printf "The default has only %d, so the NetworkPolicy would block the others" (len $preset.regions) }}
-      {{- fail (printf "peerRanges: list the CIDR ranges of all %d regions. %s" (len $config.regions) $reason) }}
+      {{- fail (printf "peerRanges: list the CIDR ranges of all %d regions. %s" (len $regions) $reason) }}
     {{- end }}
     {{- $_ := set (set $config "peerRanges" $preset.peerRanges) "membersComment" $preset.members }}
   {{- else if and $config.networkPolicy (not $values.peerRanges) }}

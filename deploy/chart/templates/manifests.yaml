@@ -7,9 +7,9 @@ twice, without and with the other values, and the difference is applied to these
 {{- define "synod.config.manifests" }}
   {{- $values := (first .).Values }}
   {{- $config := last . }}
-  {{- $layout := pick $values "cluster" "region" "regions" "network" "domain" "quorumSystem" "survive" | values | compact }}
+  {{- $layout := pick $values "cluster" "region" "regions" "addedRegions" "network" "domain" "quorumSystem" "survive" | values | compact }}
   {{- if or $layout (ne ($values.topology | default "one-cluster") "one-cluster") }}
-    {{- fail "manifests: they define their own layout, so omit topology, cluster, region, regions, network, domain, quorumSystem and survive" }}
+    {{- fail "manifests: they define their own layout, so omit topology, cluster, region, regions, addedRegions, network, domain, quorumSystem and survive" }}
   {{- end }}
   {{- $objects := dict }}
   {{- include "synod.parse" (list $objects $values.manifests) }}

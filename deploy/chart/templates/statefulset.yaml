@@ -78,7 +78,7 @@ spec:
         {{- end }}
         - maxSkew: 1
           {{- if eq .spread "machines" }}
-          minDomains: {{ .initialNodes }}
+          minDomains: {{ .initialNodes | default .minDomains }}
           {{- end }}
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule

@@ -2,8 +2,8 @@
 {{- if .tls.issuerRef }}
 {{- $service := printf "synod.%s.svc" .namespace }}
 {{- $names := list $service (print $service ".cluster.local") (print "synod." .namespace) "synod" (printf "*.synod-peers.%s.svc" .namespace) "localhost" }}
-{{- range .members }}
-  {{- if eq .region $.region }}{{ $names = append $names (regexReplaceAll "^synod-\\d+\\." (include "synod.peerHost" (list $ .)) "*.") }}{{ end }}
+{{- range append (.members | default list) .addedPod | compact }}
+  {{- if eq .region $.region }}{{ $names = append $names (regexReplaceAll "^synod-[^.]+\\." (include "synod.peerHost" (list $ .)) "*.") }}{{ end }}
 {{- end }}
 {{- with get .settings "listen.domain" }}{{ $names = append $names (print "*." (trimAll "." .)) }}{{ end }}
 {{- $names = concat $names (.tls.extraNames | default list) | uniq }}
