@@ -36,7 +36,10 @@ pub(super) fn summary(
         .fold(text, |text, line| format!("{text}\n{line}"));
     let text = text + &describe_tls(verdict);
     let mismatches = verdict.zone_mismatches.iter();
-    mismatches.fold(text, |text, mismatch| format!("{text}\nZONE MISMATCH: {mismatch}"))
+    mismatches.fold(text, |text, mismatch| {
+        let label = if mismatch.pending { "" } else { "ZONE MISMATCH: " };
+        format!("{text}\n{label}{mismatch}")
+    })
 }
 
 /// Returns a line for each keyspace whose replicas differ.

@@ -53,6 +53,22 @@ enum UpdateError {
     Change(#[from] RequestError),
 }
 
+impl UpdateError {
+    /// Returns the reason for a [`ZoneReport`]. Waiting for other changes is normal, because nodes record one by one.
+    fn reported_reason(&self) -> String {
+        let is_waiting = match self {
+            UpdateError::Change(error) => *error == RequestError::ChangeInProgress || error.is_concurrent_change(),
+            UpdateError::Refused(refusal) => refusal.awaits_keyspaces(),
+            _ => false,
+        };
+        if is_waiting {
+            ZoneReport::PENDING.to_owned()
+        } else {
+            self.to_string()
+        }
+    }
+}
+
 /// Starts a task for each advertised value, so that one that is rejected does not hold up the other.
 pub(crate) fn start(settings: &Settings, logs: &ClusterLogs, others: &OtherKeyspaces) {
     tokio::spawn(peer_address::AddressCheck::new(settings, logs.clone()).run(others.address_warning.clone()));
@@ -86,11 +102,11 @@ async fn record_client_url(logs: ClusterLogs, others: OtherKeyspaces, url: Strin
 
 async fn record_zone(logs: &ClusterLogs, others: &OtherKeyspaces, zone: String) {
     let value = Advertised::Zone(zone.clone());
-    let reason = "the change of the member entry is not committed yet".to_owned();
+    let reason = ZoneReport::PENDING.to_owned();
     let (sender, report) = watch::channel(ZoneReport { zone, reason });
     let recording = retry(|| async {
         let result = update_member(logs, others, &value).await;
-        result.inspect_err(|error| sender.send_modify(|report| report.reason = error.to_string()))
+        result.inspect_err(|error| sender.send_modify(|report| report.reason = error.reported_reason()))
     });
     tokio::select! {
         () = recording => {}

@@ -113,7 +113,8 @@ function mismatchWarnings(view) {
 }
 
 function zoneWarnings(view) {
-  return (view.verdict?.zone_mismatches ?? []).map(({ name, advertised, recorded, reason }) => ({
+  const mismatches = (view.verdict?.zone_mismatches ?? []).filter(({ pending }) => !pending);
+  return mismatches.map(({ name, advertised, recorded, reason }) => ({
     title: "The zone of a node is not recorded.",
     text: `${name} runs in ${advertised}, but is recorded in ${recorded}. If the node has moved, move it back. Otherwise it records its zone once this is resolved: ${reason}`,
   }));
