@@ -1,5 +1,6 @@
 //! Recovery from a lost quorum, and the return of the lost nodes. All requests are safe to repeat.
 
+use control::assessment::WarningReport;
 use control::recovery::{KeyspaceVerdict, RecoveryRisk};
 use control::verdict::FencedMember;
 use serde::{Deserialize, Serialize};
@@ -44,6 +45,9 @@ pub struct RecoverResponse {
     pub full_disks: Vec<String>,
     /// The risks that must be accepted.
     pub risks: Vec<RecoveryRisk>,
+    /// The risks that remain in the keyspaces in which only survivors vote afterwards. Nodes of 0.6 send none.
+    #[serde(default)]
+    pub warnings: Vec<WarningReport>,
     /// All keyspaces, starting with `default`.
     pub keyspaces: Vec<RecoveredKeyspace>,
 }

@@ -98,11 +98,10 @@ async fn a_majority_of_two_sites_loses_either_one_and_no_write() {
             let expected = json!(["recover", "--lost", site, "--dry-run"]);
             assert_eq!(node["advice"][0]["arguments"], expected, "{node}");
         }
-        assert!(
-            run(&cluster, &format!("recover --lost {site} --dry-run"))
-                .await
-                .contains("has changed nothing")
-        );
+        let preview = run(&cluster, &format!("recover --lost {site} --dry-run")).await;
+        for expected in ["has changed nothing", "the loss of one node stops the keyspace"] {
+            assert!(preview.contains(expected), "{preview}");
+        }
         for is_first in [true, false] {
             let response = recover(&cluster, &format!("--lost {site} --yes")).await;
             assert_eq!(response.changed, is_first);

@@ -21,6 +21,7 @@ pub(super) fn run(mut client: AdminClient, nodes: &Endpoints, request: &RecoverR
     let lines = [
         vec![table(&response), String::new()],
         consequences(&response),
+        predicted_risks(request, &response),
         next_steps(request, &response),
     ];
     let outcomes = if !request.dry_run && response.id.is_some() {
@@ -31,7 +32,12 @@ pub(super) fn run(mut client: AdminClient, nodes: &Endpoints, request: &RecoverR
     } else {
         Outcomes::default()
     };
-    print_result_with_advice(lines.concat().join("\n"), outcomes.add_warnings(&response));
+    let text = lines.concat().join("\n");
+    if request.dry_run {
+        print_result_with_advice(text, &response);
+    } else {
+        print_result_with_advice(text, outcomes.add_warnings(&response));
+    }
     outcomes.print();
 
     let mut code = ExitCode::SUCCESS;
@@ -111,6 +117,20 @@ fn consequences(response: &RecoverResponse) -> Vec<String> {
         )
     });
     lines.into_iter().chain(full).collect()
+}
+
+/// M17: names the risks that a recovery would leave. A real one ends with what the keyspaces have instead.
+fn predicted_risks(request: &RecoverRequest, response: &RecoverResponse) -> Vec<String> {
+    if !request.dry_run || !response.changed {
+        return Vec::new();
+    }
+
+    let mut lines = Vec::new();
+    for warning in &response.warnings {
+        let keyspaces = warning.keyspaces.join(", ");
+        lines.push(format!("Afterwards, in {keyspaces}: {}.", warning.reason));
+    }
+    lines
 }
 
 fn join_names(keyspaces: &[&RecoveredKeyspace]) -> String {

@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use admin_api::recovery::{RecoverRequest, RecoverResponse, RecoveredKeyspace};
 use base::random::random_u64;
+use control::assessment::{Assessment, WarningReport};
 use control::recovery::{
     Coordinator, KeyspaceOutcome, ProbeResponse, RecoveryError, RecoveryOrder, RecoveryOutcome, Request, Step,
     demote_lost,
 };
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Member, NodeId, Phase, Voters};
+use settings::keyspace::DEFAULT;
 use storage::machine::{Command, Keyspace, KeyspaceChange};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
@@ -82,6 +84,7 @@ impl RecoveryService {
                 .filter_map(|node| Some(cluster.member(*node)?.name.clone()))
                 .collect(),
             risks: outcome.risks.clone(),
+            warnings: find_remaining_risks(&outcome, &order.survivors),
             keyspaces: keyspaces.collect(),
         })
     }
@@ -206,11 +209,8 @@ impl RecoveryService {
     }
 
     fn describe(&self, log: &KeyspaceOutcome, survivors: &BTreeSet<NodeId>) -> RecoveredKeyspace {
-        let present = log.configuration.as_ref();
-        let demoted = present
-            .filter(|_| log.demoting_leader.is_some())
-            .and_then(|present| demote_lost(present, survivors).ok()?);
-        let after = demoted.as_ref().or(present);
+        let configuration = final_configuration(log, survivors);
+        let after = configuration.as_ref();
         let tolerated_failures = after.and_then(|after| {
             let voters = Voters::new(slice::from_ref(after), |node| survivors.contains(&node));
             Phase::BOTH
@@ -241,6 +241,29 @@ impl RecoveryService {
         let row = keyspaces.catalogue.get(&log.keyspace.name);
         row.filter(|row| row.id == log.log && row.deleted.is_some()).cloned()
     }
+}
+
+/// Returns the configuration that a keyspace has after the recovery, if a replica survives.
+fn final_configuration(log: &KeyspaceOutcome, survivors: &BTreeSet<NodeId>) -> Option<Configuration> {
+    let present = log.configuration.as_ref();
+    let demoted = present
+        .filter(|_| log.demoting_leader.is_some())
+        .and_then(|present| demote_lost(present, survivors).ok()?);
+    demoted.or_else(|| present.cloned())
+}
+
+/// M17: returns the risks that the recovery leaves. It does not change a keyspace in which lost nodes still vote.
+fn find_remaining_risks(outcome: &RecoveryOutcome, survivors: &BTreeSet<NodeId>) -> Vec<WarningReport> {
+    let is_lost_voter = |member: &Member| member.role.votes() && !survivors.contains(&member.node);
+    let mut assessment = Assessment::default();
+    for log in &outcome.keyspaces {
+        if let Some(after) = final_configuration(log, survivors)
+            && !after.members().iter().any(is_lost_voter)
+        {
+            assessment.warn_of_present_risks(&log.keyspace.name, &after);
+        }
+    }
+    assessment.report(DEFAULT).warnings
 }
 
 fn surviving_voters<'c>(
