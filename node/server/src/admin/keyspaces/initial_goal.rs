@@ -1,7 +1,7 @@
 //! Applies the setting `[initial_goal]`, as [`control::initial_goal`] decides.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use control::assessment::Change;
 use control::initial_goal::{DefaultKeyspace, InitialGoalStep, next_step};
@@ -17,12 +17,15 @@ use transport::wire::GOALS_SINCE;
 use super::home::{check_home, members_of};
 use super::{KeyspaceAdmin, KeyspaceError};
 
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const MIN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The members may never meet the goal, and each attempt takes the lock that all other changes need.
+const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 impl KeyspaceAdmin {
     /// Runs until nothing is left to do. `initial` is the configuration of the bootstrap.
     pub(crate) async fn apply_initial_goal(self: Arc<Self>, goal: InitialGoal, initial: Configuration) {
-        let mut logged = String::new();
+        let (started, mut logged) = (Instant::now(), String::new());
         loop {
             let is_due = |status: &NodeStatus| status.role == Role::Leader || !status.home.is_empty();
             self.default.requests.wait_for_status(is_due).await;
@@ -37,7 +40,8 @@ impl KeyspaceAdmin {
                         warn!(reason, "initial goal not set yet");
                         logged = reason;
                     }
-                    tokio::time::sleep(RETRY_INTERVAL).await;
+                    let pause = (started.elapsed() / 10).clamp(MIN_RETRY_INTERVAL, MAX_RETRY_INTERVAL);
+                    tokio::time::sleep(pause).await;
                 }
             }
         }
