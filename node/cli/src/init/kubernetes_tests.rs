@@ -226,6 +226,28 @@ fn added_nodes_keep_the_edits_and_never_reuse_a_number() {
 }
 
 #[test]
+fn added_nodes_are_written_where_helm_reads_them() {
+    let root = write_nine();
+    let (root, file) = (root.path(), "eu-1/values.yaml");
+    for (before, after) in [
+        ("\u{feff}region: eu-1\r\n", "region: eu-1\r\naddedNodes: [10]\r\n"),
+        (
+            "\u{feff}addedNodes: [10]\nregion: eu-1\n",
+            "addedNodes: [10, 11]\nregion: eu-1\n",
+        ),
+        ("---\nregion: eu-1\n...\n", "---\nregion: eu-1\naddedNodes: [12]\n...\n"),
+        (
+            "region: eu-1\naddedNodes: [12]\n---\n",
+            "region: eu-1\naddedNodes: [12, 13]\n---\n",
+        ),
+    ] {
+        fs::write(root.join(file), before).expect("written");
+        assert_eq!(init(root, "shop --add-node eu-1"), ExitCode::SUCCESS);
+        assert_eq!(read(root, file), after);
+    }
+}
+
+#[test]
 fn renewals_and_rotations_reach_the_secrets() {
     let root = write_nine();
     let root = root.path();

@@ -6,6 +6,8 @@ use quorum::NodeId;
 
 /// The name of the value, and its name in release 0.2.0.
 const KEYS: [&str; 2] = ["addedNodes:", "joined:"];
+/// The start of the line with the file's own region.
+const REGION_KEY: &str = "region:";
 
 /// The value in one file.
 pub(super) struct AddedNodes<'a> {
@@ -14,16 +16,18 @@ pub(super) struct AddedNodes<'a> {
     lines: Vec<&'a str>,
     /// The lines of the value. The range is empty if the file lacks it.
     range: Range<usize>,
+    /// The line ending of the file.
+    newline: &'static str,
 }
 
 impl<'a> AddedNodes<'a> {
     /// Returns `None` unless the file is a block mapping, in which the value is absent or a list of numbers.
     pub(super) fn parse(text: &'a str) -> Option<AddedNodes<'a>> {
-        let lines = Vec::from_iter(text.lines());
+        let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
+        let lines = Vec::from_iter(text.trim_start_matches('\u{feff}').lines());
         let content = |line: &'a str| line.split('#').next().unwrap_or_default().trim_end();
-        if !lines.iter().any(|line| line.starts_with("region:")) {
-            return None;
-        }
+        let region = lines.iter().position(|line| line.starts_with(REGION_KEY))?;
+        let ends_document = |line: &str| line.starts_with("---") || line.starts_with("...");
         let value_of = |line: &'a str| KEYS.iter().find_map(|key| line.strip_prefix(key));
         let mentions = lines.iter().enumerate().filter(|(_, line)| {
             let unquoted = line.replace(['"', '\'', ' '], "");
@@ -31,8 +35,14 @@ impl<'a> AddedNodes<'a> {
         });
         let start = match Vec::from_iter(mentions)[..] {
             [] => {
-                let (nodes, range) = (Vec::new(), lines.len()..lines.len());
-                return Some(AddedNodes { nodes, lines, range });
+                let end = (region..lines.len()).find(|index| ends_document(lines[*index]));
+                let end = end.unwrap_or(lines.len());
+                return Some(AddedNodes {
+                    nodes: Vec::new(),
+                    lines,
+                    range: end..end,
+                    newline,
+                });
             }
             [(start, _)] => start,
             _ => return None,
@@ -41,7 +51,7 @@ impl<'a> AddedNodes<'a> {
         let (mut value, mut end) = (content(value_of(lines[start])?).to_owned(), start + 1);
         for (index, line) in lines.iter().enumerate().skip(end) {
             let line = content(line);
-            if line.starts_with([' ', '-', ']']) {
+            if line.starts_with([' ', '-', ']']) && !ends_document(line) {
                 (value, end) = (format!("{value} {line}"), index + 1);
             } else if !line.is_empty() {
                 break;
@@ -60,6 +70,7 @@ impl<'a> AddedNodes<'a> {
                 .collect::<Option<_>>()?,
             lines,
             range: start..end,
+            newline,
         })
     }
 
@@ -71,6 +82,6 @@ impl<'a> AddedNodes<'a> {
         let comments = replaced.filter_map(|line| Some(&line[line.find('#')?..]));
         let mut lines = self.lines.clone();
         lines.splice(self.range.clone(), comments.chain([value.as_str()]));
-        lines.join("\n") + "\n"
+        lines.join(self.newline) + self.newline
     }
 }

@@ -56,7 +56,8 @@ impl Installation {
             write_new(&region_file(root, &region.name, VALUES_FILE), &text, 0o644)?;
         }
         let ignored = root.join(".gitignore");
-        fs::write(&ignored, "/ca/\n/admin.token\n/*/secrets.yaml\n/*/kubeconfig\n").map_err(creating(&ignored))?;
+        // An interrupted command leaves .secrets.yaml.new behind, and an editor may leave a backup.
+        fs::write(&ignored, "/ca/\n/admin.token\n/*/*secrets.yaml*\n/*/kubeconfig\n").map_err(creating(&ignored))?;
         self.save(&ca_dir)?;
 
         let directory = ClusterDirectory::open(root)?;
