@@ -52,8 +52,11 @@ pub enum LayoutError {
     #[error("there is no node {node} in {dir}", dir = .0.display(), node = .1)]
     UnknownNode(PathBuf, NodeId),
     /// The installation lacks this region.
-    #[error("the cluster has no region {0}, only {1}. To add one, see docs/operating/certificates-kubernetes.md")]
+    #[error("the cluster has no region {0}, only {1}. To add one, use --add-region")]
     UnknownRegion(String, String),
+    /// The region cannot be added, for this reason.
+    #[error("cannot add the region {0}: {1}")]
+    AddRegion(String, &'static str),
     /// The cluster would have more members than a configuration can hold.
     #[error("a cluster has at most {max} nodes, not {0}", max = quorum::NodeSet::CAPACITY)]
     TooManyNodes(usize),

@@ -41,7 +41,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     )
 }
 
-fn open(arguments: &Arguments) -> Result<ClusterDirectory> {
+pub(super) fn open(arguments: &Arguments) -> Result<ClusterDirectory> {
     let directory = ClusterDirectory::open(arguments.directory())?;
     let cluster = directory.ca().cluster();
     // Without --dir, the argument is the path too, which may end in a slash or have been renamed.

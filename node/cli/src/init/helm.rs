@@ -17,9 +17,17 @@ const FIRST_FORWARDED_PORT: usize = 17481;
 
 /// Returns the command that installs a region's release.
 pub(super) fn install_command(installation: &Installation, root: &Path, region: &str, deadline: &str) -> String {
+    format!(
+        "{} --set bootstrapUntil={deadline}",
+        join_command(installation, root, region)
+    )
+}
+
+/// Returns the command that installs the release of a region whose pods join the running cluster.
+pub(super) fn join_command(installation: &Installation, root: &Path, region: &str) -> String {
     let [values, secrets] = [VALUES_FILE, SECRETS_FILE].map(|name| quote(&region_file(root, region, name)));
     let helm = helm(installation, region, "install");
-    format!("{helm} --create-namespace -f {values} -f {secrets} --set bootstrapUntil={deadline}")
+    format!("{helm} --create-namespace -f {values} -f {secrets}")
 }
 
 /// Returns the command that gives a region its present secrets. It leaves out the values file, which would undo a later

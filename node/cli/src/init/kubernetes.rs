@@ -191,7 +191,7 @@ fn choose_default_system(regions: &[Region], majority: &Configuration) -> String
     }
 }
 
-fn parse_region(text: &str) -> Result<Region> {
+pub(super) fn parse_region(text: &str) -> Result<Region> {
     let (name, rest) = text
         .split_once('=')
         .context("expected NAME=NODES, such as us-east-1=3")?;

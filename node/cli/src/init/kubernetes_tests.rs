@@ -248,6 +248,38 @@ fn added_nodes_are_written_where_helm_reads_them() {
 }
 
 #[test]
+fn an_added_region_gets_unused_numbers_and_leaves_the_others_alone() {
+    let root = write_nine();
+    let root = root.path();
+    assert_eq!(init(root, "shop --add-node us-1"), ExitCode::SUCCESS);
+    let others = || ["us-1/values.yaml", "us-1/secrets.yaml"].map(|file| read(root, file));
+    let before = others();
+    for refused in ["eu-1=3", "sa-1=60", "sa-1=2,here"] {
+        assert_eq!(init(root, &format!("shop --add-region {refused}")), ExitCode::FAILURE);
+    }
+    assert!(!root.join("sa-1").exists());
+
+    assert_eq!(init(root, "shop --add-region sa-1=2"), ExitCode::SUCCESS);
+    assert_eq!(init(root, "shop --add-region sa-1=2"), ExitCode::FAILURE);
+    assert_eq!(init(root, "shop --add-node sa-1"), ExitCode::SUCCESS);
+    let values = read(root, "sa-1/values.yaml");
+    assert!(
+        values.contains("\nregion: \"sa-1\"\naddedRegions: [{name: \"sa-1\""),
+        "{values}"
+    );
+    assert!(values.ends_with("\naddedNodes: [11, 12, 13]\n"), "{values}");
+    let files = certificates(root, "sa-1");
+    assert_eq!(node_of(&files["node-0.pem"]), Some(11));
+    assert!(
+        files["tls.crt"][0]
+            .hosts
+            .contains("*.sa-1.synod-peers.synod.svc.clusterset.local")
+    );
+    assert!(read(root, "prometheus.yaml").contains("node: \"sa-1-2\""));
+    assert_eq!(others(), before);
+}
+
+#[test]
 fn renewals_and_rotations_reach_the_secrets() {
     let root = write_nine();
     let root = root.path();

@@ -1,6 +1,7 @@
 //! `synod init`: writes a directory for each node of a new cluster, or for each region in Kubernetes.
 //!
 //! * [`add_node`], [`add_pod`]: more nodes for an existing cluster, on machines and in Kubernetes
+//! * [`add_region`]: another region in Kubernetes
 //! * [`helm`]: the commands that install and upgrade the chart
 //! * [`kubernetes`]: the flags and the plan of `--kubernetes`
 //! * [`membership`]: the present members of that cluster
@@ -10,6 +11,7 @@
 
 mod add_node;
 mod add_pod;
+mod add_region;
 pub(crate) mod helm;
 mod kubernetes;
 mod kubernetes_report;
@@ -29,6 +31,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
+use layout::kubernetes::Region;
 use layout::{ClusterLayout, NodeLayout, Ports, REMOTE_RELUCTANCE};
 use quorum::NodeId;
 use quorum::goal::Survive;
@@ -65,7 +68,7 @@ pub(super) struct Arguments {
     cluster: String,
     /// A node: the host name or IP address at which the others reach it, its region, and its zone; repeat for each node
     #[arg(long = "node", value_name = "HOST,REGION[,ZONE]", value_parser = NodeSpec::parse)]
-    #[arg(required_unless_present_any = ["add_node", "kubernetes", "regions"])]
+    #[arg(required_unless_present_any = ["add_node", "add_region", "kubernetes", "regions"])]
     nodes: Vec<NodeSpec>,
     /// Enables TLS on the client port and the admin port, and advertises https URLs
     #[arg(long)]
@@ -80,6 +83,11 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "HOST,REGION[,ZONE]", value_parser = Addition::parse)]
     #[arg(conflicts_with_all = ["nodes", "tls", "domain", "system", "survive", "home", "ipv6"])]
     add_node: Vec<Addition>,
+    /// Adds a region to the directory of an existing cluster in Kubernetes. Its nodes join when they start
+    #[arg(long, value_name = "NAME=NODES[,LOCATION]", value_parser = kubernetes::parse_region)]
+    #[arg(conflicts_with_all = ["nodes", "add_node", "kubernetes", "tls", "domain"])]
+    #[arg(conflicts_with_all = ["system", "survive", "home", "base_port", "ipv6"])]
+    add_region: Option<Region>,
     /// The initial quorum system, as any expression [default: majority quorums; with --kubernetes and three or more
     /// regions, one that survives a region]
     #[arg(long, value_name = "SYSTEM", conflicts_with = "survive")]
@@ -123,6 +131,9 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
     if let Err(error) = arguments.kubernetes.check_unused() {
         return invalid_usage("init", error);
+    }
+    if let Some(region) = &arguments.add_region {
+        return exit_code("init", add_region::run(arguments, region));
     }
     if !arguments.add_node.is_empty() {
         return add_node::run(arguments);

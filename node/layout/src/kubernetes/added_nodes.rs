@@ -7,7 +7,7 @@ use quorum::NodeId;
 /// The name of the value, and its name in release 0.2.0.
 const KEYS: [&str; 2] = ["addedNodes:", "joined:"];
 /// The start of the line with the file's own region.
-const REGION_KEY: &str = "region:";
+pub(super) const REGION_KEY: &str = "region:";
 
 /// The value in one file.
 pub(super) struct AddedNodes<'a> {

@@ -168,7 +168,7 @@ impl ClusterDirectory {
             return Ok(None);
         };
         let files = CertificateFiles::for_region(&self.ca_dir, &region.name);
-        // A region that the user has appended gets its first one from a renewal.
+        // A renewal replaces a file that has been lost.
         let text = bundle::read_optional(&files.certificate)?.unwrap_or_default();
         Ok(bundle::parse(&text).into_iter().next())
     }
@@ -211,13 +211,13 @@ impl ClusterDirectory {
             .find(|region| region.name == identity.region))
     }
 
-    fn read_values(&self, region: &Region) -> Result<(PathBuf, String), CertsError> {
+    pub(super) fn read_values(&self, region: &Region) -> Result<(PathBuf, String), CertsError> {
         let path = region_file(&self.root, &region.name, VALUES_FILE);
         bundle::read(&path).map(|text| (path, text))
     }
 }
 
-fn parse_added_nodes<'a>(path: &Path, text: &'a str) -> Result<AddedNodes<'a>, CertsError> {
+pub(super) fn parse_added_nodes<'a>(path: &Path, text: &'a str) -> Result<AddedNodes<'a>, CertsError> {
     AddedNodes::parse(text).ok_or_else(|| CertsError::Content {
         path: path.to_owned(),
         reason: "it must have an unindented line `region: NAME`, and at most one like `addedNodes: [10, 11]`"

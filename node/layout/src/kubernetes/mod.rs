@@ -4,10 +4,12 @@
 //! generated from them. Its `values.yaml` belongs to the user: later commands read and change only `addedNodes`.
 //!
 //! * `added_nodes`: reads and edits that value
+//! * `added_region`: adds a region to an existing directory
 //! * `directory`: adds pods to an existing directory, and keeps its secrets current
 //! * `values`: writes the directory of a new cluster
 
 mod added_nodes;
+mod added_region;
 mod directory;
 mod values;
 
@@ -73,7 +75,7 @@ impl fmt::Display for Network {
 pub struct Region {
     /// The name of the region, and of its kubeconfig context.
     pub name: String,
-    /// The number of initial members.
+    /// The number of initial members, which is 0 in a region that was added later.
     pub nodes: usize,
     /// The location of its membership in a GKE fleet, if that differs from its name.
     pub location: Option<String>,
