@@ -12,13 +12,18 @@ pub(crate) fn unaccepted_risk(
     target: &Configuration,
     cluster: &Configuration,
 ) -> Option<FailureDomain> {
-    let waivers = row.waivers(cluster);
-    let is_accepted = |domain| waivers.one_disk || (domain != FailureDomain::Node && waivers.one_zone);
     target
         .obstacles(present)
         .into_iter()
         .find_map(|obstacle| match obstacle {
-            ChangeObstacle::Risk { domain, .. } if !is_accepted(domain) => Some(domain),
+            ChangeObstacle::Risk { domain, .. } if !is_waived(row, cluster, domain) => Some(domain),
             _ => None,
         })
+}
+
+/// Returns whether the keyspace's leader accepts that the loss of one unit of `domain` can lose acknowledged writes.
+#[must_use]
+pub(crate) fn is_waived(row: &Keyspace, cluster: &Configuration, domain: FailureDomain) -> bool {
+    let waivers = row.waivers(cluster);
+    waivers.one_disk || (domain != FailureDomain::Node && waivers.one_zone)
 }

@@ -17,8 +17,8 @@ use quorum::{Clause, Configuration, ConfigurationErrors, Incarnation, Member, No
 use storage::machine::Keyspace;
 
 use self::exchange::exchanged_system;
-use crate::durability::unaccepted_risk;
-use crate::fatal_failures::adds_only_regional_data_loss;
+use crate::durability::{is_waived, unaccepted_risk};
+use crate::fatal_failures::new_data_loss;
 use crate::view::LogView;
 
 /// Chooses the quorum system for the next members of one log.
@@ -136,10 +136,13 @@ impl SystemChooser {
             let majority = row.target_configuration_with(present, followed, use_majority)?;
             let is_blocked = unaccepted_risk(row, present, &majority, cluster).is_some();
 
-            // M17: R7 does not cover regions, and a leader also follows changes that nobody assesses, as in a recovery.
-            let risks_region =
-                adds_only_regional_data_loss(present, &majority) && adds_only_regional_data_loss(&kept, &majority);
-            if is_blocked || risks_region {
+            // M17: R7 covers neither regions nor a second zone, and a leader also follows changes that nobody assesses,
+            // as in a recovery.
+            let adds_risk = |earlier: &Configuration| {
+                new_data_loss([earlier, &majority])
+                    .is_some_and(|(domain, _)| domain == FailureDomain::Region || !is_waived(row, cluster, domain))
+            };
+            if is_blocked || (adds_risk(present) && adds_risk(&kept)) {
                 return Ok(kept);
             }
             Ok(majority)

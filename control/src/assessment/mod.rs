@@ -133,10 +133,11 @@ pub fn assess(view: &ClusterView, change: &Change) -> Assessment {
         }
         Change::Stop(_) | Change::ReplaceDisk(_) | Change::Promote { .. } => view.default.name(),
     };
-    let Some(subject) = Subject::find(view, name) else {
+    let Some(mut subject) = Subject::find(view, name) else {
         assessment.add(name, Problem::NoLeader);
         return assessment;
     };
+    subject.is_automatic = matches!(change, Change::Promote { .. });
 
     match change {
         Change::Stop(node) => node::assess_stop(&subject, *node, &mut assessment),
@@ -157,6 +158,8 @@ struct Subject<'a> {
     present: &'a Configuration,
     /// The newest configuration of `default`.
     cluster: &'a Configuration,
+    /// Whether a node makes the change by itself.
+    is_automatic: bool,
 }
 
 impl<'a> Subject<'a> {
@@ -166,6 +169,7 @@ impl<'a> Subject<'a> {
             log,
             present: log.newest()?,
             cluster: view.default.newest()?,
+            is_automatic: false,
         })
     }
 

@@ -6,16 +6,21 @@ use std::slice;
 use quorum::goal::Survive;
 use quorum::{Configuration, Member, NodeId, Phase, Voters};
 
+use super::tolerance::risks_of_automatic_change;
 use super::{Assessment, MissingQuorum, Problem, Risk, Subject, added_risks};
 use crate::mutant::{ControlMutant, mutated};
 
 impl<'a> Subject<'a> {
     /// M1: returns the keyspaces that a change of the cluster's nodes may affect.
     pub(super) fn keyspaces(&self) -> impl Iterator<Item = Subject<'a>> {
-        let view = self.view;
+        let (view, is_automatic) = (self.view, self.is_automatic);
         let logs = view.keyspaces.iter();
         logs.filter(|log| !(log.is_deleted() && mutated(ControlMutant::DeletedUnassessed)))
             .filter_map(move |log| Subject::of(view, log))
+            .map(move |subject| Subject {
+                is_automatic,
+                ..subject
+            })
     }
 
     /// Returns the newest entry of each member of the configurations that are not retired.
@@ -200,7 +205,11 @@ impl<'a> Subject<'a> {
         let down: Vec<NodeId> = nodes.filter(|node| !voting.contains(node)).collect();
 
         let is_open = |risk: Risk| survive != Some(Survive::Zone) || !risk.is_accepted(&[Risk::OneRegion]);
-        let mut added = added_risks(before, after, &down);
+        let mut added = if self.is_automatic {
+            risks_of_automatic_change(before, after, &down)
+        } else {
+            added_risks(before, after, &down)
+        };
         added.retain(|added| is_open(added.risk));
 
         assessment.warn_of_risks(self.name(), [before, after], &added);

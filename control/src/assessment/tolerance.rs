@@ -25,13 +25,37 @@ pub struct AddedRisk {
 /// not vote.
 #[must_use]
 pub fn added_risks(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Vec<AddedRisk> {
-    let change = [before, after];
+    // With two sites, storing every write in both means needing both. Whoever asks for that has decided on it.
+    let is_price_of_durability = |domain, effect| {
+        let has = |configuration, effect| !fatal_units(configuration, domain, effect).is_empty();
+        has(before, effect) && has(before, Effect::LosesWrites) && !has(after, Effect::LosesWrites)
+    };
+    compare([before, after], down, |domain, effect| {
+        !is_price_of_durability(domain, effect)
+    })
+}
+
+/// Returns the risks that prevent a change for which no administrator has asked.
+pub(super) fn risks_of_automatic_change(
+    before: &Configuration,
+    after: &Configuration,
+    down: &[NodeId],
+) -> Vec<AddedRisk> {
+    compare([before, after], down, |_, _| true)
+}
+
+fn compare(
+    change: [&Configuration; 2],
+    down: &[NodeId],
+    is_compared: impl Fn(FailureDomain, Effect) -> bool,
+) -> Vec<AddedRisk> {
+    let [before, after] = change;
     // Two voters are the only way from one to three.
     let adds_second_voter = before.universe().len() == 1 && after.universe().len() == 2;
     let outage = if adds_second_voter {
         None
     } else {
-        outage_risk(change, &failed_and_removed(after, down), |_, _| true)
+        outage_risk(change, &failed_and_removed(after, down), is_compared)
     };
     data_loss_risk(change).into_iter().chain(outage).collect()
 }

@@ -13,11 +13,33 @@ fn set_system(system: &str) -> impl Fn(&mut Proposal) {
 fn a_second_indispensable_region_is_a_risk_in_every_keyspace() {
     let cluster = Cluster::new("aaabbb").after(set_role(6, Role::Learner));
     let cluster = cluster.with_orders("ab");
+    let present = cluster.0.default.newest().expect("a configuration");
+    let mut proposal = present.proposal().clone();
+    set_role(6, Role::Voter)(&mut proposal);
+    let self_promotion = Change::Promote {
+        node: NodeId(6),
+        next: present.followed_by(proposal).expect("a safe configuration"),
+    };
+    let risks = "default one-region-stops, orders one-region-stops";
     assert_kills(
         &[ControlMutant::FatalFailuresCounted],
-        || cluster.risks(set_role(6, Role::Voter)),
-        "default one-region-stops, orders one-region-stops",
+        || cluster.risks_of(&self_promotion),
+        risks,
     );
+
+    // Afterwards no region commits alone, so an administrator needs no flag.
+    let promotion = cluster.assess(set_role(6, Role::Voter));
+    assert_eq!(
+        (summary(&promotion).as_str(), warnings(&promotion).as_str()),
+        ("", risks)
+    );
+}
+
+#[test]
+fn a_second_indispensable_region_needs_a_flag_if_no_write_becomes_safer() {
+    let cluster = Cluster::new("aabc");
+    let move_to_b = |proposal: &mut Proposal| proposal.members[3].region = proposal.members[2].region.clone();
+    assert_eq!(cluster.risks(move_to_b), "default one-region-stops");
 }
 
 #[test]

@@ -120,12 +120,14 @@ async fn a_node_that_would_make_a_second_region_indispensable_waits_for_an_admin
     run_until(&cluster, &create, "is led from").await;
     add_waiting_learner(&mut cluster).await;
 
-    let refusal = "the loss of one region (region-4) would stop elections and writes; now it would not (keyspaces \
-                   default, orders)";
-    run_until(&cluster, &words("member promote n4 --dry-run"), refusal).await;
+    let refusal = "the loss of one region (region-4) would stop elections and writes";
+    let is_refused = async || cluster.members[3].read_log().contains(refusal).then_some(());
+    cluster.until("the reason in the learner's log", is_refused).await;
+    let warning = format!("WARNING: {refusal} (keyspaces default, orders)");
+    run_until(&cluster, &words("member promote n4 --dry-run"), &warning).await;
 
     // The second run resumes the change, and ends in the same way.
-    let promotion = words("member promote n4 --accept-risk one-region-stops --wait 60s");
+    let promotion = words("member promote n4 --wait 60s");
     for _ in 0..2 {
         let text = run_ok(&cluster, &promotion).await;
         assert!(text.contains("default, orders now have majority on 4 voters"), "{text}");
