@@ -61,6 +61,10 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
     let before = Transition::predict(subject, row, subject.cluster);
     let after = Transition::predict(subject, row, &change.next);
 
+    if after.error.is_some() {
+        assessment.warn_of_pending_steps(subject, row, &change.next);
+    }
+
     // M13: the catalogue has the last configuration of a deleted keyspace.
     if subject.log.is_deleted()
         && let Some(problem) = subject.find_undelete_loss(&losses.disks())
@@ -234,6 +238,9 @@ pub(super) fn assess_placement(subject: &Subject<'_>, rule: &PlacementRule, asse
     });
 
     let transition = Transition::predict(subject, &row, subject.cluster);
+    if transition.error.is_some() || subject.log.is_sealed {
+        assessment.warn_of_pending_steps(subject, &row, subject.cluster);
+    }
     if let Some(error) = &transition.error {
         return assessment.add(subject.name(), Problem::CannotFollow(error.clone()));
     }

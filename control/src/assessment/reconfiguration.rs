@@ -26,7 +26,7 @@ pub(super) fn assess(subject: &Subject<'_>, change: &Reconfiguration, assessment
     }
 
     subject.compare_tolerance(present, next, survive, assessment);
-    warn_of_following(subject, next, assessment);
+    warn_of_following(subject, change, assessment);
 
     let votes = MemberVotes {
         leader: subject.log.leader,
@@ -61,20 +61,21 @@ pub(super) fn assess(subject: &Subject<'_>, change: &Reconfiguration, assessment
     }
 }
 
-/// M17: warns of the risks of the steps with which a keyspace follows the cluster from `next`. They do not prevent the
+/// M17: warns of the risks of the steps with which a keyspace follows the cluster afterwards. They do not prevent the
 /// change, which may be the repair that lets the keyspace follow.
-fn warn_of_following(subject: &Subject<'_>, next: &Configuration, assessment: &mut Assessment) {
+fn warn_of_following(subject: &Subject<'_>, change: &Reconfiguration, assessment: &mut Assessment) {
     let Some(row) = &subject.log.row else {
         return;
     };
 
-    let chooser = SystemChooser::of(subject.log, &subject.view.round_trips);
-    if let Ok(followed) = chooser.follow(row, next, subject.cluster) {
-        assessment.warn_of_risks(subject.name(), [next, &followed], &[]);
-        if subject.survive().is_none() {
-            assessment.warn_of_fragile_system(subject.name(), [next, &followed]);
-        }
-    }
+    let mut log = subject.log.clone();
+    log.goal.take_if(|_| change.ends_goal);
+    let changed = Subject {
+        log: &log,
+        present: &change.next,
+        ..*subject
+    };
+    assessment.warn_of_pending_steps(&changed, row, subject.cluster);
 }
 
 /// Returns whether a change of `default` from `present` to `next` can have findings for this keyspace. A view may omit

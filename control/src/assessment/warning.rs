@@ -2,11 +2,14 @@
 
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, NodeId, Phase, QuorumSystem, SystemSpec};
+use storage::machine::Keyspace;
 
+use super::following::Transition;
 use super::tolerance::{remaining_risks, risks_of_new_keyspace};
-use super::{AddedRisk, Assessment, Problem, Risk};
+use super::{AddedRisk, Assessment, FollowError, Problem, Risk, Subject};
 use crate::fatal_failures::{Effect, fatal_units};
 use crate::mutant::{ControlMutant, mutated};
+use crate::system_chooser::MemberFitError;
 
 /// A weakness that one log has after a change. It does not prevent the change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +68,27 @@ impl Assessment {
     pub(super) fn warn_of_risks(&mut self, log: &str, [before, after]: [&Configuration; 2], named: &[AddedRisk]) {
         for AddedRisk { description, risk, .. } in remaining_risks(before, after, named) {
             self.warn(log, Some(risk), description);
+        }
+    }
+
+    /// M17: warns of the risks of the steps that a keyspace has yet to take to follow `cluster` and `row`. It may take
+    /// them much later: after an undelete, or after the end of a goal that the members cannot meet.
+    pub(super) fn warn_of_pending_steps(&mut self, subject: &Subject<'_>, row: &Keyspace, cluster: &Configuration) {
+        let (name, present) = (subject.name(), subject.present);
+        let transition = Transition::predict(subject, row, cluster);
+        self.warn_of_risks(name, [present, transition.end()], &[]);
+        if subject.survive().is_none() {
+            self.warn_of_fragile_system(name, [present, transition.end()]);
+        }
+
+        if let Some(FollowError::NoSystem(MemberFitError::Goal { .. })) = transition.error {
+            let mut log = subject.log.clone();
+            log.goal = None;
+            let without_goal = Subject { log: &log, ..*subject };
+            let transition = Transition::predict(&without_goal, row, cluster);
+            for AddedRisk { description, risk, .. } in remaining_risks(present, transition.end(), &[]) {
+                self.warn(name, Some(risk), format!("once the goal ends, {description}"));
+            }
         }
     }
 

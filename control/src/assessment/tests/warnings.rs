@@ -104,6 +104,58 @@ fn a_change_of_a_keyspace_names_the_risks_of_the_steps_that_follow_it() {
 }
 
 #[test]
+fn a_change_of_a_keyspace_names_the_risks_of_the_steps_after_the_replacement_of_a_disk() {
+    let cluster = Cluster::new("abc").with("orders", "abc", "2 of (1, 2, 3)");
+    let cluster = cluster.after(set_role(3, Role::Learner));
+    let cluster = cluster.after(update(3, |member| member.incarnation = Incarnation(3)));
+    let present = &cluster.0.keyspaces[0].configurations[0];
+    let mut proposal = present.proposal().clone();
+    set_system("majority")(&mut proposal);
+
+    let change = Change::reconfigure("orders", present.followed_by(proposal).expect("valid"));
+    assert_eq!(warnings(&assess(&cluster.0, &change)), "orders one-node-stops");
+}
+
+fn place_orders(cluster: &Cluster, regions: &str) -> Assessment {
+    let (log, rule) = ("orders".to_owned(), rule(regions));
+    assess(&cluster.0, &Change::Place { log, rule })
+}
+
+#[test]
+fn a_placement_names_the_risks_that_a_sealed_keyspace_has_once_it_is_undeleted() {
+    let mut cluster = Cluster::new("abc").with_orders("abc");
+    cluster.0.keyspaces[0].is_sealed = true;
+    let assessment = place_orders(&cluster, "ab");
+    assert_eq!(summary(&assessment), "orders keyspace-stuck");
+    assert_eq!(warnings(&assessment), "orders one-node-stops");
+}
+
+#[test]
+fn a_change_that_a_goal_blocks_names_the_risks_that_follow_the_end_of_the_goal() {
+    let mut cluster = Cluster::new("abc").with_orders("abc");
+    cluster.0.keyspaces[0].goal = Some(GoalRecord::new(Survive::Region, false));
+    for assessment in [place_orders(&cluster, "ab"), cluster.assess(set_role(3, Role::Learner))] {
+        assert!(summary(&assessment).ends_with("orders keyspace-stuck"));
+        assert_eq!(warnings(&assessment), "orders one-node-stops");
+        assert!(assessment.warnings[0].description.starts_with("once the goal ends, "));
+    }
+
+    let cluster = cluster.after(set_role(3, Role::Learner));
+    let present = &cluster.0.keyspaces[0].configurations[0];
+    let change = Change::Reconfigure(Reconfiguration {
+        ends_goal: true,
+        ..Reconfiguration::new(
+            "orders",
+            present.followed_by(present.proposal().clone()).expect("valid"),
+        )
+    });
+    assert_eq!(
+        assess(&cluster.0, &change).warnings[0].description,
+        "the loss of one node would stop elections and writes"
+    );
+}
+
+#[test]
 fn the_leader_does_not_check_a_second_zone_that_can_lose_writes() {
     let join_zones = |first: u64| update(first + 1, move |member| member.zone = format!("z{first}"));
     let cluster = Cluster::new("aaaa").after(set_system("counts 3/2"));

@@ -60,6 +60,9 @@ fn seeds_that_once_failed_hold() {
         511_329,
         521_681,
         2_711_659,
+        12_100_000_164,
+        12_100_000_962,
+        12_100_001_333,
     ]
     .map(|seed| Plan::new(seed).with_keyspaces());
     let moving = Plan::new(5_677).with_keyspaces_and(&[ControlFeature::Placements]);
