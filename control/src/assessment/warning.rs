@@ -81,6 +81,13 @@ impl Assessment {
             self.warn_of_fragile_system(name, [present, transition.end()]);
         }
 
+        // S6: a keyspace that cannot follow still adopts the labels of a node whose disk is replaced.
+        if transition.error.is_some()
+            && let Some(relabeled) = with_labels_of(cluster, present)
+        {
+            self.warn_of_risks(name, [present, &relabeled], &[]);
+        }
+
         if let Some(FollowError::NoSystem(MemberFitError::Goal { .. })) = transition.error {
             let mut log = subject.log.clone();
             log.goal = None;
@@ -122,6 +129,18 @@ impl Assessment {
             self.warnings.push(warning);
         }
     }
+}
+
+/// Returns a keyspace's configuration with the regions and zones that its members have in `cluster`, if that is valid.
+fn with_labels_of(cluster: &Configuration, keyspace: &Configuration) -> Option<Configuration> {
+    let mut proposal = keyspace.proposal().clone();
+    for member in &mut proposal.members {
+        if let Some(current) = cluster.member(member.node) {
+            member.region.clone_from(&current.region);
+            member.zone.clone_from(&current.zone);
+        }
+    }
+    Configuration::new(proposal).ok()
 }
 
 /// Returns how many arbitrary voters may fail; `None` if there are too many combinations to count.

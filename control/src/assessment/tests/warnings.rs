@@ -156,6 +156,14 @@ fn a_change_that_a_goal_blocks_names_the_risks_that_follow_the_end_of_the_goal()
 }
 
 #[test]
+fn a_new_label_names_its_risks_in_a_keyspace_that_cannot_follow() {
+    let cluster = Cluster::new("abcde").with("orders", "abc", "2 of (1, 2, 3)");
+    let cluster = cluster.after(set_role(3, Role::Learner));
+    let assessment = cluster.assess(update(1, |member| member.region = "b".to_owned()));
+    assert!(warnings(&assessment).ends_with("orders one-region, orders one-region-stops"));
+}
+
+#[test]
 fn the_leader_does_not_check_a_second_zone_that_can_lose_writes() {
     let join_zones = |first: u64| update(first + 1, move |member| member.zone = format!("z{first}"));
     let cluster = Cluster::new("aaaa").after(set_system("counts 3/2"));
