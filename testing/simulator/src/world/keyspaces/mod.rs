@@ -94,6 +94,8 @@ pub(crate) struct MultiLogCluster {
     logs: Vec<Cluster>,
     records: Vec<LogRecord>,
     risk_oracles: Vec<RiskOracle>,
+    /// The logs for which a placement was requested without a known outcome, so that it may still be chosen.
+    unresolved_placements: BTreeSet<usize>,
     machines: Vec<Machine>,
     operations: BTreeMap<Actor, RunningOperation>,
     stepped_commands: BTreeMap<Actor, SteppedCommand>,
@@ -132,6 +134,7 @@ impl MultiLogCluster {
             control: ControlPlan::draw(plan),
             logs: logs.clone().map(cluster).collect(),
             records: logs.clone().map(|_| LogRecord::default()).collect(),
+            unresolved_placements: BTreeSet::new(),
             risk_oracles: logs.clone().map(risk_oracle).collect(),
             machines: (0..plan.nodes()).map(machine).collect(),
             operations: BTreeMap::new(),

@@ -131,6 +131,9 @@ impl MultiLogCluster {
                 },
                 OperationStage::Requested(log, request) => match self.logs[log].take_response(request) {
                     Some(response) => {
+                        if log == DEFAULT_LOG {
+                            self.track_placements(&operation, response.is_success());
+                        }
                         if let Operation::Admin { command, .. } = &mut operation
                             && let CommandKind::Delete { seals } = &mut command.kind
                             && log != DEFAULT_LOG

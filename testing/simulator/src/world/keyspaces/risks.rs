@@ -6,6 +6,8 @@ use quorum::goal::Survive;
 use quorum::{Configuration, Member, Proposal, QuorumSystem, SystemSpec};
 use test_common::fatal_failures::{Domain, Effect, fatal_failures};
 
+use super::commands::CommandKind;
+use super::operations::Operation;
 use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
 use crate::verification::checker::{CheckResult, Property, Violation, ensure};
 use crate::verification::coverage::CoveragePoint;
@@ -52,6 +54,17 @@ impl MultiLogCluster {
         Ok(())
     }
 
+    /// Records a response of `default`. A placement that has timed out may be chosen until that log commits again.
+    pub(super) fn track_placements(&mut self, operation: &Operation, is_success: bool) {
+        if is_success {
+            self.unresolved_placements.clear();
+        } else if let Operation::Admin { command, .. } = operation
+            && matches!(command.kind, CommandKind::Place(_))
+        {
+            self.unresolved_placements.insert(command.log);
+        }
+    }
+
     /// Returns whether no admitted command can still change a log.
     fn has_executed_commands(&self, log: usize) -> bool {
         let [cluster, own] = [DEFAULT_LOG, log].map(|log| self.logs[log].ledger());
@@ -60,6 +73,7 @@ impl MultiLogCluster {
             known.is_some_and(|known| known.role.votes() == member.role.votes())
         };
         !self.has_outstanding_request()
+            && !self.unresolved_placements.contains(&log)
             && [cluster, own].iter().all(|ledger| ledger.possible().count() == 1)
             && own.newest().members().iter().all(has_role)
             && self.is_at_target(log)
