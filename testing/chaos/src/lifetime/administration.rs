@@ -67,7 +67,8 @@ impl Lifetime {
             return Err(Violation::new(COMMANDS_PARSE, format!("{line}: {}", reply.describe())).into());
         }
         // A command that is killed or times out may still take effect.
-        if !line.has("--dry-run") && reply.risks().is_empty() {
+        let is_refused = !reply.is_success() && !reply.risks().is_empty();
+        if !line.has("--dry-run") && !is_refused {
             self.announce_risks(&reply.warned_risks());
         }
         if reply.is_success() && !line.has("--dry-run") {

@@ -116,7 +116,7 @@ impl Reply {
 
     /// Returns the names of the risks that the command demands to be accepted.
     pub(super) fn risks(&self) -> Vec<String> {
-        serde_json::from_value(self.json()["risks"].take()).unwrap_or_default()
+        Vec::deserialize(&self.json()["risks"]).unwrap_or_default()
     }
 
     /// Returns the risks that the command demands to be accepted, with their keyspaces.
