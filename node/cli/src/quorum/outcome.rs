@@ -128,7 +128,10 @@ impl Outcomes {
         }
 
         let mut result = json!(result);
-        result["warnings"] = json!(assessment.report(DEFAULT).warnings);
+        // If no keyspace has responded, the node's prediction is the best answer.
+        if !self.0.is_empty() || result["warnings"].is_null() {
+            result["warnings"] = json!(assessment.report(DEFAULT).warnings);
+        }
         result
     }
 }
