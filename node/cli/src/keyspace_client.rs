@@ -8,9 +8,12 @@ use clap::Args;
 use client::admin::{AdminClient, FailureKind, RetryPolicy, calls};
 use client::survey::admin::{AdminCredentials, in_keyspace, keyspace_of, split_keyspace};
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
+use control::assessment::WarningReport;
 use serde_json::Value;
 use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
+
+use crate::quorum::change_client::fetch_assessment;
 
 /// How long [`KeyspaceClient::send_with_retries`] repeats a request.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -82,11 +85,22 @@ impl<'a> KeyspaceClient<'a> {
 
     /// Returns the keyspace's status at every member that can be reached.
     pub(crate) fn live(&self, name: &str) -> Result<ClusterStatus> {
+        Ok(ClusterStatus::fetch_all(&self.endpoints_of(name)?)?)
+    }
+
+    /// Returns the warnings of a change that only ends the goal of the keyspace, whose status is `live`.
+    pub(crate) fn assess_end_of_goal(&self, name: &str, live: &ClusterStatus) -> Result<Vec<WarningReport>> {
+        let next = live.newest().followed_by(live.newest().proposal().clone())?;
+        let report = fetch_assessment(live, &self.endpoints_of(name)?, self.credentials, &next, true)?;
+        Ok(report.unwrap_or_default().warnings)
+    }
+
+    fn endpoints_of(&self, name: &str) -> Result<Endpoints> {
         let mut admin = self.admin.clone();
         for endpoint in &mut admin.endpoints {
             *endpoint = in_keyspace(endpoint, name)?;
         }
-        Ok(ClusterStatus::fetch_all(&admin)?)
+        Ok(admin)
     }
 
     /// Returns the keyspace's status from each node that responds, or `None` for a node that does not know the

@@ -127,6 +127,7 @@ impl GoalArgs {
             print_goal(name, status);
             return Ok(());
         };
+        warn_of_pending_steps(&nodes, name, &live);
         nodes.send(&end_goal_request(name, self.dry_run))?;
         let verb = if self.dry_run { "would end" } else { "has ended" };
         let system = live.newest().spec();
@@ -248,6 +249,26 @@ impl GoalRequest<'_> {
             reasons: vec![added.description.clone()],
         }
         .into())
+    }
+}
+
+/// M17: prints the risks of the changes of members that a keyspace has yet to make, and then makes without its goal.
+/// The end of a goal may be a repair, so a failed assessment does not prevent it.
+fn warn_of_pending_steps(nodes: &KeyspaceClient<'_>, name: &str, live: &ClusterStatus) {
+    match nodes.assess_end_of_goal(name, live) {
+        Ok(warnings) => {
+            for warning in warnings {
+                let risk = warning
+                    .risk
+                    .map_or(String::new(), |risk| format!("\n         risk: {risk}"));
+                let text = format!("WARNING: once {name} has updated its members, {}{risk}", warning.reason);
+                print_step_with("warning", &text, json!({ "warnings": [warning] }));
+            }
+        }
+        Err(error) => print_step(
+            "warning",
+            &format!("WARNING: the end of the goal was not assessed: {error:#}"),
+        ),
     }
 }
 

@@ -44,7 +44,7 @@ pub(super) fn send(node: &mut AdminClient, mut request: ChangeRequest) -> Result
 
 /// Asks `targets` in turn to assess a change. If none does, prints a warning and returns `None`. A node still assesses
 /// the change itself before it makes it.
-pub(super) fn fetch_assessment(
+pub(crate) fn fetch_assessment(
     live: &ClusterStatus,
     targets: &Endpoints,
     credentials: &AdminCredentials,

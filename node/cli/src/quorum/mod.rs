@@ -1,7 +1,7 @@
 //! `synod quorum`: checks, plans, shows and changes quorum systems.
 
 pub(crate) mod apply;
-mod change_client;
+pub(crate) mod change_client;
 mod check;
 pub(crate) mod comparison;
 mod describe;

@@ -122,7 +122,10 @@ impl MultiLogCluster {
                 return Ok(None);
             }
             CommandKind::SetHome(region) => return propose(log, KeyspaceChange::Home { region }),
-            CommandKind::EndGoal => return Ok(Some((log, LogRequest::Propose(GoalCommand::End.encode())))),
+            CommandKind::EndGoal => {
+                self.announce_end_of_goal(view, subject);
+                return Ok(Some((log, LogRequest::Propose(GoalCommand::End.encode()))));
+            }
             CommandKind::SetGoal { survive, adapt } => {
                 let home = None;
                 let goal = SurvivalGoal { survive, home, adapt };

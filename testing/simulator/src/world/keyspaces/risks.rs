@@ -1,7 +1,8 @@
 //! M17: no log gets a new fatal failure unless the administrator was told. M16: no keyspace shrinks to sizes that one
 //! node stops, if majorities would do better.
 
-use control::assessment::Assessment;
+use control::assessment::{Assessment, Change, Reconfiguration, assess};
+use control::view::{ClusterView, LogView};
 use quorum::goal::Survive;
 use quorum::{Configuration, Member, Proposal, QuorumSystem, SystemSpec};
 use test_common::fatal_failures::{Domain, Effect, fatal_failures};
@@ -26,6 +27,22 @@ impl MultiLogCluster {
                 oracle.announce(risk.name());
             }
         }
+    }
+
+    /// Records what `synod keyspace goal --none` prints: the warnings of a change that only ends the goal.
+    pub(super) fn announce_end_of_goal(&mut self, view: &ClusterView, log: &LogView) {
+        let present = log.newest().filter(|_| log.goal.is_some());
+        let Some(next) = present.and_then(|present| present.followed_by(present.proposal().clone()).ok()) else {
+            return;
+        };
+
+        let change = Reconfiguration {
+            ends_goal: true,
+            ..Reconfiguration::new(log.name(), next)
+        };
+        let mut assessment = assess(view, &Change::Reconfigure(change));
+        assessment.findings.clear();
+        self.announce_risks(&assessment);
     }
 
     /// The goal to survive a zone states that a region may be fatal. The checker of G1 covers the smaller domains.
