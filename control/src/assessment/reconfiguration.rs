@@ -76,6 +76,12 @@ fn warn_of_following(subject: &Subject<'_>, change: &Reconfiguration, assessment
         ..*subject
     };
     assessment.warn_of_pending_steps(&changed, row, subject.cluster);
+
+    let changes_system =
+        change.next.spec() != subject.present.spec() || log.goal.is_none() != subject.log.goal.is_none();
+    if changes_system && subject.view.default.voting.is_none() {
+        assessment.warn_of_unknown_steps(subject.name());
+    }
 }
 
 /// Returns whether a change of `default` from `present` to `next` can have findings for this keyspace. A view may omit

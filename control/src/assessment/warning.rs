@@ -99,6 +99,17 @@ impl Assessment {
         }
     }
 
+    /// M17: warns that the catalogue may be stale. The change goes on, because a keyspace does not depend on `default`.
+    pub(super) fn warn_of_unknown_steps(&mut self, log: &str) {
+        let description = format!(
+            "the leader of default does not respond, so this node may not know the newest members and placement. If \
+             the keyspace has yet to follow them, its new quorum system may get any risk. Check it afterwards: synod \
+             quorum show --keyspace {log}"
+        );
+        // This risk covers those of all other failures.
+        self.warn(log, Some(Risk::OneDisk), description);
+    }
+
     /// M16: warns if a log that loses voters survives fewer node failures than before, and than majorities would.
     pub(super) fn warn_of_fragile_system(&mut self, log: &str, [before, after]: [&Configuration; 2]) {
         let voters = after.universe().len();

@@ -183,3 +183,19 @@ fn a_recovered_log_names_the_smallest_domains_that_it_cannot_lose() {
         assert_eq!(warnings(&assessment), expected);
     }
 }
+
+#[test]
+fn a_new_system_is_not_fully_assessed_without_the_leader_of_default() {
+    let mut cluster = Cluster::new("abc").with_orders("abc");
+    let present = &cluster.0.keyspaces[0].configurations[0];
+    let mut proposal = present.proposal().clone();
+    set_system("counts 2/2")(&mut proposal);
+    let next = present.followed_by(proposal).expect("valid");
+    let change = Change::Reconfigure(Reconfiguration::new("orders", next));
+    assert_eq!(warnings(&assess(&cluster.0, &change)), "");
+
+    cluster.0.default.voting = None;
+    let assessment = assess(&cluster.0, &change);
+    assert_eq!(summary(&assessment), "");
+    assert_eq!(warnings(&assessment), "orders one-disk");
+}

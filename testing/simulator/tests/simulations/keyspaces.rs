@@ -66,6 +66,7 @@ fn seeds_that_once_failed_hold() {
         12_100_001_778,
         12_100_002_083,
         12_100_003_799,
+        12_100_007_208,
     ]
     .map(|seed| Plan::new(seed).with_keyspaces());
     let moving = Plan::new(5_677).with_keyspaces_and(&[ControlFeature::Placements]);
