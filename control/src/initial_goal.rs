@@ -29,7 +29,7 @@ pub enum InitialGoalStep {
     SetHome,
 }
 
-/// Returns the next step toward the goal `wanted`, or `None` if it was applied or an administrator has chosen otherwise.
+/// Returns the next step toward `wanted`, or `None` if it was applied or an administrator has chosen otherwise.
 #[must_use]
 pub fn next_step(wanted: Survive, keyspace: DefaultKeyspace<'_>) -> Option<InitialGoalStep> {
     match keyspace.goal {

@@ -24,8 +24,8 @@ pub struct InitialGoal {
 }
 
 impl InitialGoal {
-    /// Reads the goal. The outer `None` means an error. Only a node that `is_new` checks the goal against the `members`:
-    /// they may have changed since the bootstrap, which must not prevent a restart.
+    /// Reads the goal. The outer `None` means an error. Only a node that `is_new` checks the goal against the
+    /// `members`: they may have changed since the bootstrap, which must not prevent a restart.
     pub(super) fn read(
         keys: &mut SettingsReader,
         members: Option<&Configuration>,
