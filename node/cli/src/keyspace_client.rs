@@ -8,12 +8,9 @@ use clap::Args;
 use client::admin::{AdminClient, FailureKind, RetryPolicy, calls};
 use client::survey::admin::{AdminCredentials, in_keyspace, keyspace_of, split_keyspace};
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
-use control::assessment::WarningReport;
 use serde_json::Value;
 use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
-
-use crate::quorum::change_client::fetch_assessment;
 
 /// How long [`KeyspaceClient::send_with_retries`] repeats a request.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -30,7 +27,7 @@ const SLOW_LIST_TIMEOUT: Duration = Duration::from_secs(10);
 /// A client for the keyspace routes of the admin API.
 pub(crate) struct KeyspaceClient<'a> {
     pub(crate) admin: Endpoints,
-    credentials: &'a AdminCredentials,
+    pub(crate) credentials: &'a AdminCredentials,
 }
 
 impl<'a> KeyspaceClient<'a> {
@@ -88,14 +85,8 @@ impl<'a> KeyspaceClient<'a> {
         Ok(ClusterStatus::fetch_all(&self.endpoints_of(name)?)?)
     }
 
-    /// Returns the warnings of a change that only ends the goal of the keyspace, whose status is `live`.
-    pub(crate) fn assess_end_of_goal(&self, name: &str, live: &ClusterStatus) -> Result<Vec<WarningReport>> {
-        let next = live.newest().followed_by(live.newest().proposal().clone())?;
-        let report = fetch_assessment(live, &self.endpoints_of(name)?, self.credentials, &next, true)?;
-        Ok(report.unwrap_or_default().warnings)
-    }
-
-    fn endpoints_of(&self, name: &str) -> Result<Endpoints> {
+    /// Returns the endpoints of the keyspace on the nodes of the command line.
+    pub(crate) fn endpoints_of(&self, name: &str) -> Result<Endpoints> {
         let mut admin = self.admin.clone();
         for endpoint in &mut admin.endpoints {
             *endpoint = in_keyspace(endpoint, name)?;

@@ -10,7 +10,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::verdict;
-use control::assessment::{AddedRisk, Risk};
+use control::assessment::{AddedRisk, Risk, WarningReport};
 use control::verdict::Compliance;
 use quorum::goal::{SurvivalGoal, Survive};
 use quorum::resilience::FailureDomain;
@@ -22,6 +22,7 @@ use super::regions;
 use crate::keyspace_client::{AdminTarget, KeyspaceClient, end_goal_request};
 use crate::output::{print_step, print_step_with};
 use crate::quorum::apply::check_risks;
+use crate::quorum::change_client::fetch_assessment;
 use crate::quorum::comparison::ConfigComparison;
 use crate::quorum::outcome;
 use crate::risk::{RiskKind, UnacceptedRisksError};
@@ -255,7 +256,7 @@ impl GoalRequest<'_> {
 /// M17: prints the risks of the changes of members that a keyspace has yet to make, and then makes without its goal.
 /// The end of a goal may be a repair, so a failed assessment does not prevent it.
 fn warn_of_pending_steps(nodes: &KeyspaceClient<'_>, name: &str, live: &ClusterStatus) {
-    match nodes.assess_end_of_goal(name, live) {
+    match assess_end_of_goal(nodes, name, live) {
         Ok(warnings) => {
             for warning in warnings {
                 let risk = warning
@@ -270,6 +271,13 @@ fn warn_of_pending_steps(nodes: &KeyspaceClient<'_>, name: &str, live: &ClusterS
             &format!("WARNING: the end of the goal was not assessed: {error:#}"),
         ),
     }
+}
+
+/// Returns the warnings of a change that only ends the goal of the keyspace, whose status is `live`.
+fn assess_end_of_goal(nodes: &KeyspaceClient<'_>, name: &str, live: &ClusterStatus) -> Result<Vec<WarningReport>> {
+    let next = live.newest().followed_by(live.newest().proposal().clone())?;
+    let report = fetch_assessment(live, &nodes.endpoints_of(name)?, nodes.credentials, &next, true)?;
+    Ok(report.unwrap_or_default().warnings)
 }
 
 /// Waits until the keyspace has a goal that satisfies `is_wanted` and is in force, and prints it.
