@@ -16,7 +16,9 @@
 {{- end }}
 
 {{- define "synod.parse.size" }}
-  {{- if regexMatch "^(\\d+\\.?\\d*|\\.\\d+) *([KMG]i)?B?$" . }}{{ include "synod.parse.quantity" (trimSuffix "B" .) }}{{ end }}
+  {{- if regexMatch "^(\\d+\\.?\\d*|\\.\\d+) *([KMGT]iB?|[kKMGT]?B)?$" . }}
+    {{- include "synod.parse.quantity" (replace "KB" "k" . | trimSuffix "B") }}
+  {{- end }}
 {{- end }}
 
 {{- /* A Kubernetes quantity, in bytes. */ -}}
