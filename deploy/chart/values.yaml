@@ -38,8 +38,8 @@ peerRanges: []
 ipv6: false
 # The node numbers of the pods that were added after the bootstrap, in pod order. To empty the list: --set-json 'addedNodes=[]'
 addedNodes: null
-# The regions that were added after the bootstrap, like `regions` but without `nodes`: addedNodes lists all their nodes. Only those
-# regions need this value.
+# The regions that were added after the bootstrap, like `regions` but without `nodes`: addedNodes lists all their
+# nodes. Only those regions need this value.
 addedRegions: []
 # Only for adopting pods of 0.1.0, which request no maintenance permit: whether this region had the component `turn`,
 # which allowed rolling updates and evictions.

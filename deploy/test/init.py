@@ -3,6 +3,7 @@
 import argparse
 import base64
 import json
+import os
 import shlex
 import shutil
 import ssl
@@ -106,10 +107,11 @@ def scrape_faults(region: Region, shop: Path) -> Iterator[str]:
             yield f"the targets are not the members: {found}"
     elif len(jobs) != len({member["region"] for member in members}):
         yield "not every region has a job"
-    if not shutil.which("promtool"):
+    promtool = shutil.which(os.environ.get("PROMTOOL", "promtool"))
+    if not promtool:
         print("LEFT OUT: there is no promtool in the path", file=sys.stderr)
         return
-    done = subprocess.run(["promtool", "check", "config", file], capture_output=True, text=True, check=False)
+    done = subprocess.run([promtool, "check", "config", file], capture_output=True, text=True, check=False)
     if "kubernetes_sd_configs not found" in done.stderr:
         print("LEFT OUT: this promtool was built without Kubernetes discovery, as Debian's is", file=sys.stderr)
     elif done.returncode:
