@@ -160,18 +160,18 @@ setup_deploy() {
     fi
     setup_helm
     setup_kubernetes
-    setup_promtool
+    setup_prometheus
 }
 
-# Sets PROMTOOL to a build with Kubernetes discovery, which Debian's lacks. The other checks keep the one in the path.
-setup_promtool() {
+# Sets PROMETHEUS to a build with Kubernetes discovery, which Debian's lacks. Other checks keep the one in the path.
+setup_prometheus() {
     local version=2.34.0
     local home=${XDG_CACHE_HOME:-$HOME/.cache}/synod-prometheus-$version
-    if [ ! -x "$home/bin/promtool" ] && command -v micromamba >/dev/null; then
+    if [ ! -x "$home/bin/prometheus" ] && command -v micromamba >/dev/null; then
         say "installing Prometheus"
         micromamba create --quiet --yes --prefix "$home" --channel conda-forge "prometheus=$version" >&2
     fi
-    [ ! -x "$home/bin/promtool" ] || export PROMTOOL=$home/bin/promtool
+    [ ! -x "$home/bin/prometheus" ] || export PROMETHEUS=$home/bin/prometheus
 }
 
 # Kubernetes' own API server and controllers. Without them, and without micromamba, the checks say what they leave out.

@@ -107,15 +107,27 @@ def scrape_faults(region: Region, shop: Path) -> Iterator[str]:
             yield f"the targets are not the members: {found}"
     elif len(jobs) != len({member["region"] for member in members}):
         yield "not every region has a job"
-    promtool = shutil.which(os.environ.get("PROMTOOL", "promtool"))
-    if not promtool:
+    if not shutil.which("promtool"):
         print("LEFT OUT: there is no promtool in the path", file=sys.stderr)
         return
-    done = subprocess.run([promtool, "check", "config", file], capture_output=True, text=True, check=False)
+    done = subprocess.run(["promtool", "check", "config", file], capture_output=True, text=True, check=False)
     if "kubernetes_sd_configs not found" in done.stderr:
-        print("LEFT OUT: this promtool was built without Kubernetes discovery, as Debian's is", file=sys.stderr)
+        yield from load_faults(file)
     elif done.returncode:
         yield done.stdout + done.stderr
+
+
+def load_faults(file: Path) -> Iterator[str]:
+    """Loads the file with a Prometheus that has Kubernetes discovery. Its invalid address then ends it at once."""
+    prometheus = os.environ.get("PROMETHEUS")
+    if not prometheus:
+        print("LEFT OUT: there is no Prometheus with Kubernetes discovery", file=sys.stderr)
+        return
+    command = [prometheus, f"--config.file={file}", "--web.listen-address=127.0.0.1:invalid"]
+    command += ["--web.external-url=http://127.0.0.1"]
+    done = subprocess.run(command, cwd=file.parent, capture_output=True, text=True, timeout=60, check=False)
+    if "Unable to start web listener" not in done.stderr:
+        yield done.stderr
 
 
 def faults(synod: str, flags: str, directory: Path) -> Iterator[str]:
