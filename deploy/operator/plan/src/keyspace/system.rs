@@ -23,7 +23,9 @@ impl KeyspaceContext<'_> {
     /// Returns whether the keyspace has the system in `text`, or one that the nodes have derived from it.
     pub(super) fn follows_system(&self, text: &str, owner: &Owner, listed: &KeyspaceListing) -> bool {
         let is_derived = |applied: &AppliedSystem| applied.system == text && applied.voters != self.voters(listed);
-        self.has_system(text, listed) || owner.applied_system.as_ref().is_some_and(is_derived)
+        // The system of a recovery lasts only until the rejoin.
+        let applied = owner.applied_system.as_ref().filter(|_| self.synod.recovery.is_none());
+        self.has_system(text, listed) || applied.is_some_and(is_derived)
     }
 
     /// Returns the record for the system in `text`, on which all regions agree. `recorded` is the previous one.
