@@ -82,18 +82,18 @@ found() {
     PATH=$PWD/earlier:$PATH follow deploy/README.md 'synod init' -e '/synod init/d' -e '/--node/d'
     follow deploy/README.md SYNOD_BOOTSTRAP
     follow deploy/README.md 'etcdctl put'
-    follow docs/operating/administration.md 'export SYNOD_ENDPOINTS'
+    follow docs/operating/status.md 'export SYNOD_ENDPOINTS'
     for name in "${keyspaces[@]:0:4}"; do
-        follow docs/operating/managing-keyspaces.md 'keyspace create' -e "s/orders --home eu-west-1/${name/=/ --home }/" -e 2q
+        follow docs/operating/keyspaces.md 'keyspace create' -e "s/orders --home eu-west-1/${name/=/ --home }/" -e 2q
     done
     for name in "${keyspaces[@]:4}"; do
-        follow docs/operating/managing-keyspaces.md 'keyspace create' -e "s/orders --home .*/${name/=/ --home }/" -e 2q
+        follow docs/operating/keyspaces.md 'keyspace create' -e "s/orders --home .*/${name/=/ --home }/" -e 2q
     done
 }
 
 replace_a_machine() {
     lose 10.3.0.2
-    follow docs/operating/join.md 'start_with_document()'
+    follow docs/operating/add-node.md 'start_with_document()'
     follow docs/operating/replace-node.md 'replace n6 --address'
     follow docs/operating/replace-node.md 'certs renew'
     names+=(-e 's/10\.3\.0\.2/10.3.0.3/')
@@ -111,7 +111,7 @@ renew_certificates() {
 restore_a_tenant() {
     follow docs/operating/backup.md --all-keyspaces
     client orders del --prefix day/
-    follow docs/operating/managing-keyspaces.md 'snapshot status backups/orders'
+    follow docs/operating/keyspaces.md 'snapshot status backups/orders'
 }
 
 lose_a_region() {
@@ -119,15 +119,15 @@ lose_a_region() {
     lose 10.2.0.1
     lose 10.2.0.2
     until client default put elected yes; do sleep 1; done
-    for name in orders carts; do follow docs/operating/disaster-recovery.md 'recover --unsafe' -e "s/orders/$name/g"; done
-    follow docs/operating/disaster-recovery.md 'quorum apply' -e 's/mail bills/mail bills jobs locks maps news/'
-    follow docs/operating/disaster-recovery.md 'member remove'
-    for name in orders carts; do follow docs/operating/disaster-recovery.md 'restore orders.snap' -e "s/orders/$name/g"; done
+    for name in orders carts; do follow docs/outages/disaster-recovery.md 'recover --unsafe' -e "s/orders/$name/g"; done
+    follow docs/outages/disaster-recovery.md 'quorum apply' -e 's/mail bills/mail bills jobs locks maps news/'
+    follow docs/outages/disaster-recovery.md 'member remove'
+    for name in orders carts; do follow docs/outages/disaster-recovery.md 'restore orders.snap' -e "s/orders/$name/g"; done
 }
 
 found
 check founding
-while_clients_write follow docs/operating/rolling-upgrades.md 'dpkg --install'
+while_clients_write follow docs/operating/restarts.md 'dpkg --install'
 check upgrade
 while_clients_write replace_a_machine
 check dead-machine

@@ -62,7 +62,7 @@ four-node-2-2:
   storage: local
   header: |-
     # Four nodes in two datacentres, majorities: any node may be lost, and every acknowledged write is in both datacentres. Losing
-    # either stops the cluster until `synod recover` (docs/operating/two-datacentres.md).
+    # either stops the cluster until `synod recover` (docs/install/two-datacentres.md).
   system: |-
     system = "majority"
   members: |-

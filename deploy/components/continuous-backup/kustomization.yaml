@@ -1,4 +1,4 @@
-# Archives every keyspace to object storage (docs/operating/continuous-backup.md). List it in every region. The nodes restart
+# Archives every keyspace to object storage (docs/operating/backup.md). List it in every region. The nodes restart
 # once, and read the URL and the credentials from a Secret that you create first:
 #
 #     kubectl -n synod create secret generic synod-bucket --from-literal=SYNOD_BACKUP_URL=s3://backups/synod \

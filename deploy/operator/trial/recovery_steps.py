@@ -1,4 +1,4 @@
-"""The steps of the scenario in which one of two datacentres is lost, as in docs/operating/two-datacentres.md."""
+"""The steps of the scenario in which one of two datacentres is lost, as in docs/install/two-datacentres.md."""
 
 import re
 import time
@@ -8,7 +8,7 @@ from rig.apiserver import wait_for
 from rig.gateway import Object
 from world import OPERATOR, RESOURCES, Layout, World, block
 
-GUIDE = "docs/operating/two-datacentres.md"
+GUIDE = "docs/install/two-datacentres.md"
 LOST, SURVIVOR = "dc1", "dc2"
 TWO_SITES = Layout([LOST, SURVIVOR], machines=2)
 KEYSPACES = f"{RESOURCES}/default/synodkeyspaces"

@@ -41,7 +41,7 @@ apiVersion: v1
 data:
   synod.toml: |
     # Four nodes in two datacentres, majorities: any node may be lost, and every acknowledged write is in both datacentres. Losing
-    # either stops the cluster until `synod recover` (docs/operating/two-datacentres.md).
+    # either stops the cluster until `synod recover` (docs/install/two-datacentres.md).
     #
     # The settings of every node; their differences come from the environment (base/statefulset.yaml). All other keys, with
     # their defaults, are in deploy/synod.toml.

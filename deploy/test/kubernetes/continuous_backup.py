@@ -7,7 +7,7 @@ import subprocess
 from harness import CHART_MANUAL, CLUSTER, ROLLOUT, UPGRADE, Harness, Step, wait_for
 from rig.repository import manual
 
-DRILL_MANUAL = "docs/operating/restore-drill.md"
+DRILL_MANUAL = "docs/operating/backup.md"
 S3_IMAGE = "localhost/seaweedfs:1"
 # The placeholders in the manual.
 CREDENTIALS = {"AWS_ACCESS_KEY_ID": "ID", "AWS_SECRET_ACCESS_KEY": "KEY"}

@@ -1,4 +1,4 @@
-"""The scenario `guide`: follows docs/operating/kubernetes.md in three clusters, while a client in each one writes."""
+"""The scenario `guide`: follows docs/install/kubernetes.md in three clusters, while a client in each one writes."""
 
 import json
 import re
@@ -14,7 +14,7 @@ from harness import CLUSTER, IMAGE, Harness, wait_for
 from rig.polling import Poller
 from rig.repository import ROOT, manual
 
-PAGE = "docs/operating/kubernetes.md"
+PAGE = "docs/install/kubernetes.md"
 REGIONS = ["us-east-1", "eu-west-1", "ap-northeast-1"]
 MACHINES = 3
 # The guide cuts off the first region, and runs Prometheus in the second.

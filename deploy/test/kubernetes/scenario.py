@@ -3,7 +3,7 @@
 
     scenario.py --synod PATH [--quick | --scenario NAME] [--old PATH] [--only STEP...] [--node-binary PATH]
 
-The scenario `guide` follows docs/operating/kubernetes.md instead, in three clusters.
+The scenario `guide` follows docs/install/kubernetes.md instead, in three clusters.
 Exits with 0, and says so, on a machine that cannot run the cluster.
 """
 

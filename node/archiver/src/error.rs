@@ -46,7 +46,7 @@ pub(super) enum ArchiverError {
         .0.as_secs()
     )]
     TakingOver(Duration),
-    #[error("the uploading node's state differs from another replica's: see docs/operating/replica-comparison.md")]
+    #[error("the uploading node's state differs from another replica's: see docs/outages/diverged-replicas.md")]
     SuspectState,
     #[error("another node has extended the archive")]
     Behind,

@@ -7,7 +7,7 @@ use std::fmt;
 const REMEDIES: [(&[&str], &str); 9] = [
     (
         &["No space left on device", "Disk quota exceeded"],
-        "Free space or inodes on that file system, or enlarge it (docs/operating/full-disk.md), then start the node again",
+        "Free space or inodes on that file system, or enlarge it (docs/outages/full-disk.md), then start the node again",
     ),
     (
         &["Read-only file system"],

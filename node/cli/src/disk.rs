@@ -203,7 +203,7 @@ fn verdict_texts(inspection: &Inspection) -> (&'static str, String) {
             "the node must not vote: its journal is damaged or incomplete, so it may have forgotten promises and votes.",
             format!(
                 "Leave the node stopped and keep {dir} as it is. The cluster works without it as long as it has its \
-                 quorums; docs/operating/troubleshooting.md, \"A node that must not vote\", explains how to bring it back."
+                 quorums; docs/outages/troubleshooting.md, \"A node that must not vote\", explains how to bring it back."
             ),
         ),
     }

@@ -137,7 +137,7 @@ impl JournalErrorHandler {
             Err(error) => format!(" (this could not be recorded for the next start: {error})"),
         };
         let remedy = self.keyspace_remedy().unwrap_or_else(|| {
-            "Leave it stopped and keep the directory; docs/operating/troubleshooting.md, \"A node that must not vote\", explains how to rejoin it".to_owned()
+            "Leave it stopped and keep the directory; docs/outages/troubleshooting.md, \"A node that must not vote\", explains how to rejoin it".to_owned()
         });
         self.stop_node(format!(
             "{what}: the journal in {dir} is damaged, so this node must not vote any more: {damage}{kept}. {remedy}"

@@ -69,7 +69,7 @@ pub enum LoadError {
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum OpenError {
     /// The directory contains no journal.
-    #[error("{} holds no journal. For a new node, `synod start --bootstrap` creates one. A node that lost its disk has lost its promises and must not start again under its old identity: see docs/operating/troubleshooting.md, \"A node that must not vote\"", dir.display())]
+    #[error("{} holds no journal. For a new node, `synod start --bootstrap` creates one. A node that lost its disk has lost its promises and must not start again under its old identity: see docs/outages/troubleshooting.md, \"A node that must not vote\"", dir.display())]
     Missing {
         /// The directory.
         dir: PathBuf,
@@ -81,7 +81,7 @@ pub enum OpenError {
         dir: PathBuf,
     },
     /// The creation of the journal was interrupted before any promise was made.
-    #[error("the journal in {} has no node identity: its creation was interrupted, or it has lost files. Only if this node has never run, remove the data directory and repeat its first start (--bootstrap or --join); otherwise see docs/operating/troubleshooting.md, \"A node that must not vote\"", dir.display())]
+    #[error("the journal in {} has no node identity: its creation was interrupted, or it has lost files. Only if this node has never run, remove the data directory and repeat its first start (--bootstrap or --join); otherwise see docs/outages/troubleshooting.md, \"A node that must not vote\"", dir.display())]
     Unfinished {
         /// The directory.
         dir: PathBuf,
@@ -113,7 +113,7 @@ pub enum OpenError {
         holder: Option<u32>,
     },
     /// A6: the journal is damaged, so the node must not vote.
-    #[error("the journal in {} is damaged, so this node must not vote: {what}. Nothing was changed. Leave the node stopped and keep the directory; `synod disk check {}` lists all errors, and docs/operating/troubleshooting.md, \"A node that must not vote\", explains how to replace the node", dir.display(), dir.parent().unwrap_or(dir).display())]
+    #[error("the journal in {} is damaged, so this node must not vote: {what}. Nothing was changed. Leave the node stopped and keep the directory; `synod disk check {}` lists all errors, and docs/outages/troubleshooting.md, \"A node that must not vote\", explains how to replace the node", dir.display(), dir.parent().unwrap_or(dir).display())]
     Damaged {
         /// The directory.
         dir: PathBuf,

@@ -92,7 +92,7 @@ pub enum StoreError {
         dir: PathBuf,
     },
     /// The journal was marked as unusable while the node ran, because it is damaged (A6) or an outdated copy (A10).
-    #[error("the journal in {} was marked as unusable while the node ran ({why}): it may have lost promises and votes, and the node must not vote any more. Keep the directory; `synod disk check {}` checks all of it, and docs/operating/troubleshooting.md, \"A node that must not vote\", explains how to replace the node", dir.display(), dir.display())]
+    #[error("the journal in {} was marked as unusable while the node ran ({why}): it may have lost promises and votes, and the node must not vote any more. Keep the directory; `synod disk check {}` checks all of it, and docs/outages/troubleshooting.md, \"A node that must not vote\", explains how to replace the node", dir.display(), dir.display())]
     Condemned {
         /// The directory.
         dir: PathBuf,

@@ -151,7 +151,7 @@ pub enum RestoreError {
     #[error(
         "the replay of {url} differs at slot {slot} from the state that the cluster had: the base or a segment belongs \
          to another history, or the uploading replica had diverged. For the latter, see --skip-digest-check in \
-         docs/operating/replica-comparison.md"
+         docs/outages/diverged-replicas.md"
     )]
     Diverged {
         /// The segment with the mark.

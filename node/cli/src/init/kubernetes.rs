@@ -97,7 +97,7 @@ impl KubernetesOptions {
         let Some(network) = self.network else {
             ensure!(
                 self.regions.len() == 1,
-                "several regions need a --network, one of {} (docs/operating/kubernetes.md)",
+                "several regions need a --network, one of {} (docs/install/kubernetes.md)",
                 Network::ALL.map(Network::name).join(", ")
             );
             ensure!(domain.is_none(), "--domain has no effect without a --network");

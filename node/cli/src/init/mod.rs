@@ -221,7 +221,7 @@ impl Arguments {
             "self_join.role",
             "voter",
             "A node with an empty disk asks its peers whether it has run before, and then gets a new identity from them.\n\
-             So whoever has a node's private key can change the membership (docs/operating/join.md).",
+             So whoever has a node's private key can change the membership (docs/operating/add-node.md).",
         );
         if let Some(home) = self.home() {
             let reluctance = if home == spec.region { 0 } else { REMOTE_RELUCTANCE };

@@ -21,7 +21,7 @@ use crate::quorum::region_names;
 const BOOTSTRAP_WINDOW: Duration = Duration::hours(4);
 
 pub(super) const TWO_REGIONS: &str =
-    "With two regions, failover needs `synod recover`, or a third site (docs/operating/two-datacentres.md).";
+    "With two regions, failover needs `synod recover`, or a third site (docs/install/two-datacentres.md).";
 
 #[derive(Debug, Serialize)]
 pub(super) struct InitReport {

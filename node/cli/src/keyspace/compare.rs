@@ -93,7 +93,7 @@ impl CompareArgs {
         }
         ensure!(
             failed.is_empty(),
-            "the replicas of {} are not known to be equal: see docs/operating/replica-comparison.md",
+            "the replicas of {} are not known to be equal: see docs/outages/diverged-replicas.md",
             failed.join(", ")
         );
         Ok(())

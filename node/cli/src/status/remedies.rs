@@ -63,7 +63,7 @@ fn for_mismatch(keyspace: &KeyspaceVerdict) -> Option<String> {
     if !consistency.disputed.is_empty() {
         return Some(format!(
             "Start the members of {name} that are down. If the dispute remains, find out which replica is right \
-             (docs/operating/replica-comparison.md), and run: synod keyspace compare {name} --trust NODE"
+             (docs/outages/diverged-replicas.md), and run: synod keyspace compare {name} --trust NODE"
         ));
     }
     (!consistency.diverged.is_empty())
@@ -88,7 +88,7 @@ fn for_abstention(keyspace: &str, member: &AbsentMember) -> Option<String> {
 fn for_full_disks(verdict: &Verdict) -> Option<String> {
     let mut members = verdict.keyspaces.iter().flat_map(absent);
     members.find(|member| member.abstention == Some(Abstention::DiskFull))?;
-    let advice = "Enlarge the full volumes, or free space on them (docs/operating/full-disk.md). To erase a keyspace \
+    let advice = "Enlarge the full volumes, or free space on them (docs/outages/full-disk.md). To erase a keyspace \
                   that you no longer need: synod keyspace delete NAME && synod keyspace purge NAME";
     Some(advice.to_owned())
 }

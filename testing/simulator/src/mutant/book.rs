@@ -106,7 +106,7 @@ fn rule(protocol: &str, name: &str) -> Option<String> {
 /// mutants.
 pub fn book() -> Result<String, CatalogueError> {
     let mut protocol = String::new();
-    for name in ["docs/internals/protocol.md", "docs/concepts/watches.md"] {
+    for name in ["docs/internals/protocol.md", "docs/guarantees/watches.md"] {
         protocol += &std::fs::read_to_string(file(name)).map_err(CatalogueError::io(name))?;
     }
     let mut page = format!(

@@ -44,7 +44,7 @@ pub enum CatalogueError {
     #[error("the scenario of mutant {0} does not end with the expected result")]
     UnexpectedResult(&'static str),
     /// A mutant refers to a rule that the docs do not define.
-    #[error("neither docs/internals/protocol.md nor docs/concepts/watches.md defines rule {0}")]
+    #[error("neither docs/internals/protocol.md nor docs/guarantees/watches.md defines rule {0}")]
     UnknownRule(&'static str),
 }
 
