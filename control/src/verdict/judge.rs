@@ -163,6 +163,7 @@ impl<'a> ObservedLog<'a> {
             },
             placement: residency.as_ref().map(|residency| residency.is_met.into()),
             erased: residency.map(|residency| residency.erased),
+            closed_on: self.list_closed_replicas(),
         };
         (verdict, causes)
     }
@@ -360,10 +361,23 @@ impl<'a> ObservedLog<'a> {
             return Some(Reason::Drained);
         }
 
-        let id = self.log.row.as_ref()?.id;
-        let reports = &self.observation.tls.reports;
-        let lacks_ca = |node| reports.get(node).is_some_and(|report| report.closed_logs.contains(&id));
-        serving.iter().all(lacks_ca).then_some(Reason::ClientCaMissing)
+        serving
+            .iter()
+            .all(|node| self.lacks_client_ca(*node))
+            .then_some(Reason::ClientCaMissing)
+    }
+
+    fn lacks_client_ca(&self, node: NodeId) -> bool {
+        let (row, report) = (self.log.row.as_ref(), self.observation.tls.reports.get(&node));
+        row.zip(report)
+            .is_some_and(|(row, report)| report.closed_logs.contains(&row.id))
+    }
+
+    fn list_closed_replicas(&self) -> Vec<String> {
+        let replicas = self.configurations.iter().flat_map(Configuration::members);
+        let closed = replicas.filter(|member| self.is_connected(member.node) && self.lacks_client_ca(member.node));
+        let names = closed.map(|member| self.current(member.node).unwrap_or(member).name.clone());
+        BTreeSet::from_iter(names).into_iter().collect()
     }
 
     fn causes(&self, reason: Reason, voters: &Voters) -> Causes {

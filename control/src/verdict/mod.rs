@@ -101,6 +101,9 @@ pub struct KeyspaceVerdict {
     pub consistency: Option<Consistency>,
     /// Which replicas differ, as text; `None` if none are known to.
     pub mismatch: Option<String>,
+    /// The names of the running replicas that reject all its clients, because its CA or revocation list is unusable.
+    #[serde(default)]
+    pub closed_on: Vec<String>,
 }
 
 /// Whether writes work, ordered from best to worst.

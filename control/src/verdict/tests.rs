@@ -359,7 +359,10 @@ fn a_keyspace_has_stopped_once_no_replica_has_its_client_ca() {
             .or_default()
             .closed_logs
             .insert(id);
-        assert_eq!(verdict(&observation).keyspaces[1].reason, expected);
+        let found = verdict(&observation);
+        assert_eq!(found.keyspaces[1].reason, expected);
+        assert_eq!(found.keyspaces[1].closed_on.len() as u64, node - 2);
+        assert!(found.keyspaces[0].closed_on.is_empty());
     }
     assert_eq!(verdict(&observation).state, State::Stopped);
 }

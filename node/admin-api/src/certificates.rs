@@ -17,6 +17,9 @@ pub struct LoadedCertificates {
     pub clients: BTreeMap<String, usize>,
     /// The number of revoked certificates, by the setting of their list. A CA without a list has 0.
     pub revoked: BTreeMap<String, usize>,
+    /// Describes each file of the client port or the admin port that the node has rejected.
+    #[serde(default)]
+    pub errors: Vec<String>,
 }
 
 /// One use of a certificate.

@@ -51,8 +51,8 @@ Examples:
 
 Exit codes: 0 at least one Synod node responded; 1 none did, or --check has failed.")]
 pub(super) struct Arguments {
-    /// Exits with 0 only if every keyspace is known to work and has no diverged replica, or the one other than `default`
-    /// that is selected
+    /// Exits with 0 only if every keyspace is known to work and has no replica that has diverged or lacks its client
+    /// CA, or the one other than `default` that is selected
     #[arg(long)]
     check: bool,
     #[command(flatten)]

@@ -4,6 +4,8 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use transport::trust_file::TrustFile;
+
 use crate::certs::{CertsError, file_error};
 use crate::inspect::CertificateSummary;
 
@@ -30,6 +32,30 @@ pub(crate) fn parse(bundle: &str) -> Vec<CertificateSummary> {
 
 pub(crate) fn read(path: &Path) -> Result<String, CertsError> {
     fs::read_to_string(path).map_err(file_error("read", path))
+}
+
+/// Reads a bundle, and fails unless [`parse`] can read all of it.
+pub(crate) fn read_certificates(path: &Path) -> Result<String, CertsError> {
+    let invalid = |reason| CertsError::Content {
+        path: path.to_owned(),
+        reason,
+    };
+    let content = fs::read(path).map_err(file_error("read", path))?;
+    TrustFile::parse(&content).map_err(|error| invalid(error.to_string()))?;
+    String::from_utf8(content).map_err(|error| {
+        let offset = error.utf8_error().valid_up_to();
+        invalid(format!(
+            "byte {offset} is not UTF-8, and this command needs PEM: convert DER with `openssl x509 -inform DER`"
+        ))
+    })
+}
+
+/// Like [`read_certificates`], but a file that does not exist is empty.
+pub(crate) fn read_or_empty(path: &Path) -> Result<String, CertsError> {
+    match read_certificates(path) {
+        Err(CertsError::File { cause, .. }) if cause.kind() == ErrorKind::NotFound => Ok(String::new()),
+        other => other,
+    }
 }
 
 /// Returns `None` if the file does not exist.

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::clock::unix_time;
 use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, SerialNumber};
-use rustls_pki_types::CertificateRevocationListDer;
-use rustls_pki_types::pem::PemObject;
-use x509_parser::parse_x509_crl;
+use transport::pem;
+use transport::trust_file::RevocationList;
+use x509_parser::prelude::{FromDer, X509Name};
 
 use crate::certs::{
     CLOCK_SKEW_ALLOWANCE, CertificateFiles, CertsError, DAY, IssuedCertificate, ca_common_name, file_error,
@@ -32,7 +33,7 @@ impl IssuedCertificate {
         let files = CertificateFiles::for_client(ca_dir, name);
         if force && let Ok(old) = fs::read_to_string(&files.certificate) {
             let path = ca_dir.join(REPLACED_FILE);
-            let all = bundle::read_optional(&path)?.unwrap_or_default() + &old;
+            let all = bundle::read_or_empty(&path)? + &old;
             let (unexpired, _) = bundle::split(&all, |one| !one.is_expired());
             StagedFile::commit(&[StagedFile::replacing(&path, &unexpired, 0o644)?])?;
         }
@@ -46,7 +47,7 @@ impl ClusterDirectory {
         let present = CertificateFiles::for_client(&self.ca_dir, name).certificate;
         let mut found = Vec::new();
         for path in [self.ca_dir.join(REPLACED_FILE), present] {
-            found.extend(bundle::parse(&bundle::read_optional(&path)?.unwrap_or_default()));
+            found.extend(bundle::parse(&bundle::read_or_empty(&path)?));
         }
         found.retain(|one| one.name == name && self.is_issuer_of(one));
         if found.is_empty() {
@@ -103,7 +104,9 @@ impl ClusterDirectory {
                 let is_usable = !one.is_expired() && !revoked.contains_key(&one.serial);
                 one.is_issued_by_synod && is_usable && old.iter().any(|ca| one.is_issued_by(ca))
             };
-            let present = bundle::parse(&bundle::read(&entry.path())?).into_iter().next();
+            let present = bundle::parse(&bundle::read_certificates(&entry.path())?)
+                .into_iter()
+                .next();
             if let Some(present) = present.filter(is_due) {
                 let issued = self.ca.reissue_client(&present)?;
                 let files = issued.write_client(&self.ca_dir, name, true)?;
@@ -122,29 +125,27 @@ impl ClusterDirectory {
 
     fn read_revoked(&self) -> Result<RevokedSerials, CertsError> {
         let path = self.ca_dir.join(CRL_FILE);
-        let Some(text) = bundle::read_optional(&path)? else {
-            return Ok(RevokedSerials::new());
+        let content = match fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(RevokedSerials::new()),
+            other => other.map_err(file_error("read", &path))?,
         };
-        let pem = text.trim_start_matches('\u{feff}').as_bytes();
-        let lists = Vec::from_iter(CertificateRevocationListDer::pem_slice_iter(pem));
-        let der = lists
-            .first()
-            .and_then(|der| der.as_ref().ok())
-            .filter(|_| lists.len() == 1);
-        let list = der.and_then(|der| parse_x509_crl(der).ok());
+        let invalid = |cause: String| CertsError::Content {
+            path: path.clone(),
+            reason: format!(
+                "{cause}. It must hold exactly this CA's revocation list. Restore that, or its revocations are lost"
+            ),
+        };
+        let lists = pem::revocation_lists(&content).map_err(|error| invalid(error.to_string()))?;
+
         let name = ca_common_name(self.ca.cluster());
-        let Some((_, list)) = list.filter(|(_, list)| format_name(list.issuer()) == name) else {
-            let reason = "it must hold exactly this CA's revocation list. Restore that, or its revocations are lost";
-            let reason = reason.to_owned();
-            return Err(CertsError::Content { path, reason });
+        let is_own = |list: &RevocationList| {
+            X509Name::from_der(&list.issuer).is_ok_and(|(_, issuer)| format_name(&issuer) == name)
         };
-        let entries = list.iter_revoked_certificates();
-        let entries = entries.map(|one| {
-            (
-                one.raw_serial().to_vec(),
-                one.revocation_date.timestamp().unsigned_abs(),
-            )
-        });
+        if let Some(index) = lists.iter().position(|list| !is_own(list)) {
+            return Err(invalid(format!("list {} belongs to another CA", index + 1)));
+        }
+        let entries = lists.into_iter().flat_map(|list| list.revoked);
+        let entries = entries.map(|(serial, at)| (serial, at.unsigned_abs()));
         Ok(entries.collect())
     }
 }

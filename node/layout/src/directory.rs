@@ -127,7 +127,7 @@ impl ClusterDirectory {
     /// the CAs that a rotation has removed.
     pub(crate) fn updated_trust(&self, node_dir: &Path) -> Result<(PathBuf, String), LayoutError> {
         let path = CertificateFiles::for_ca(&node_dir.join(CERTIFICATES_DIR)).certificate;
-        let trusted = bundle::without(&bundle::read(&path)?, &self.retired_cas()?);
+        let trusted = bundle::without(&bundle::read_certificates(&path)?, &self.retired_cas()?);
         match self.ca.update_bundle(&trusted) {
             Some(updated) => Ok((path, updated)),
             None => Err(LayoutError::UntrustedCa(path)),

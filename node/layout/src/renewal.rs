@@ -134,7 +134,7 @@ impl ClusterDirectory {
             return Ok(self.trusted_cas());
         };
         let path = CertificateFiles::for_ca(&dir.join(CERTIFICATES_DIR)).certificate;
-        Ok(bundle::parse(&bundle::read(&path)?))
+        Ok(bundle::parse(&bundle::read_certificates(&path)?))
     }
 
     /// A removed node's directory must not get the key of the member that has its number now.

@@ -149,7 +149,7 @@ impl ClusterDirectory {
         let (mut changed, mut staged) = (BTreeSet::new(), Vec::new());
         if rotation.step == RotationStep::RemoveOld {
             let path = self.ca_dir.join(RETIRED_FILE);
-            let retired = bundle::without(&bundle::read_optional(&path)?.unwrap_or_default(), &rotation.old);
+            let retired = bundle::without(&bundle::read_or_empty(&path)?, &rotation.old);
             staged.push(StagedFile::replacing(&path, &(retired + &rotation.old_pem), 0o644)?);
         }
         for (path, text) in self.read_bundles()? {
@@ -195,8 +195,8 @@ impl ClusterDirectory {
 
     /// Returns the CAs that rotations have removed.
     pub fn retired_cas(&self) -> Result<Vec<CertificateSummary>, CertsError> {
-        let text = bundle::read_optional(&self.ca_dir.join(RETIRED_FILE))?;
-        Ok(bundle::parse(&text.unwrap_or_default()))
+        let text = bundle::read_or_empty(&self.ca_dir.join(RETIRED_FILE))?;
+        Ok(bundle::parse(&text))
     }
 
     fn rotating_nodes(&self) -> BTreeSet<NodeId> {
@@ -206,10 +206,10 @@ impl ClusterDirectory {
     /// Reads the CA's own file, and those of the nodes.
     fn read_bundles(&self) -> Result<BTreeMap<PathBuf, String>, CertsError> {
         let own = CertificateFiles::for_ca(&self.ca_dir).certificate;
-        let mut bundles = BTreeMap::from([(own.clone(), bundle::read(&own)?)]);
+        let mut bundles = BTreeMap::from([(own.clone(), bundle::read_certificates(&own)?)]);
         for (node, dir) in self.current_dirs().filter(|(node, _)| !self.is_removed(**node)) {
             let path = CertificateFiles::for_ca(&dir.join(CERTIFICATES_DIR)).certificate;
-            match bundle::read(&path) {
+            match bundle::read_certificates(&path) {
                 Ok(text) => _ = bundles.insert(path, text),
                 Err(error) if self.is_active(*node) => return Err(error),
                 // The node has never joined.

@@ -87,7 +87,7 @@ pub use log_level::{LogLevelError, parse as parse_log_level};
 pub use origins::AllowedOrigins;
 pub use self_join::SelfJoinSettings;
 pub use timing::{DEFAULT_AUTH_TOKEN_TTL, TimingSettings, min_lease_ttl};
-pub use tls::{ClientCa, PortTlsSettings, TlsVersion};
+pub use tls::{ClientCa, OtherPortTrust, PortTlsSettings, TlsVersion};
 pub use validation::{SettingError, SettingsErrors};
 
 use base::rate_limit::RateLimit;

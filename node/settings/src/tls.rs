@@ -23,6 +23,17 @@ pub struct PortTlsSettings {
     pub keyspace_ca_dir: Option<CredentialDirectory>,
     /// The minimum TLS version.
     pub min_version: TlsVersion,
+    /// The trust files of the node's other TCP port. Their revocation lists apply here too, if this port trusts the CA.
+    pub other_port: OtherPortTrust,
+}
+
+/// The files with which a node's other TCP port verifies clients.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OtherPortTrust {
+    /// Its [`PortTlsSettings::client_ca`].
+    pub client_ca: Option<ClientCa>,
+    /// Its [`PortTlsSettings::keyspace_ca_dir`].
+    pub keyspace_ca_dir: Option<CredentialDirectory>,
 }
 
 /// A TLS version that a port supports.
@@ -49,7 +60,7 @@ impl TlsVersion {
 /// The settings for verifying client certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientCa {
-    /// One or more CA certificates, in PEM.
+    /// One or more CA certificates, in PEM or DER.
     pub file: PathBuf,
     /// Whether clients without a certificate are rejected.
     pub required: bool,
@@ -96,10 +107,15 @@ pub(super) struct TlsSettings {
 
 pub(super) fn read(keys: &mut SettingsReader) -> Option<TlsSettings> {
     let (clients, http) = (read_port(keys, &CLIENT_PORT_KEYS), read_port(keys, &ADMIN_PORT_KEYS));
-    Some(TlsSettings {
-        clients: clients?,
-        http: http?,
-    })
+    let (mut clients, mut http) = (clients?, http?);
+    if let (Some(clients), Some(http)) = (&mut clients, &mut http) {
+        let trust = |port: &PortTlsSettings| OtherPortTrust {
+            client_ca: port.client_ca.clone(),
+            keyspace_ca_dir: port.keyspace_ca_dir.clone(),
+        };
+        (clients.other_port, http.other_port) = (trust(http), trust(clients));
+    }
+    Some(TlsSettings { clients, http })
 }
 
 fn read_port(keys: &mut SettingsReader, names: &TlsSettingNames) -> Option<Option<PortTlsSettings>> {
@@ -149,6 +165,7 @@ fn read_port(keys: &mut SettingsReader, names: &TlsSettingNames) -> Option<Optio
         }),
         keyspace_ca_dir,
         min_version,
+        other_port: OtherPortTrust::default(),
     }))
 }
 

@@ -79,6 +79,7 @@ pub mod rejection;
 mod settings;
 pub mod tls;
 pub mod trust;
+pub mod trust_file;
 pub mod validity;
 pub mod wire;
 mod writer;

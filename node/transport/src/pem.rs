@@ -1,4 +1,4 @@
-//! Reads certificates and keys from PEM files.
+//! Reads certificates, revocation lists and keys from PEM files. Certificates and revocation lists may also be in DER.
 
 use std::sync::Arc;
 
@@ -12,12 +12,20 @@ use x509_parser::error::X509Error;
 use x509_parser::nom;
 use x509_parser::prelude::FromDer;
 
+use super::trust_file::{RevocationList, TrustFile, TrustFileError};
+
 /// Why the content of a PEM file cannot be used. The caller adds the file's name to the message.
 #[derive(Debug, thiserror::Error)]
 pub enum PemError {
     /// The file is not valid PEM.
     #[error(transparent)]
     Malformed(#[from] Error),
+    /// A part of the file cannot be read.
+    #[error(transparent)]
+    Item(#[from] TrustFileError),
+    /// The file contains no revocation list.
+    #[error("it holds no revocation list, PEM or DER")]
+    NoRevocationList,
     /// The file contains no item of the expected kind.
     #[error("it holds no PEM {0}")]
     NotFound(String),
@@ -51,10 +59,17 @@ pub fn provider() -> Arc<CryptoProvider> {
 
 /// Parses all certificates of a file, which must contain at least one. `what` names the expected content in errors.
 pub fn certificates(what: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
-    let certificates = CertificateDer::pem_slice_iter(strip_bom(pem)).collect::<Result<Vec<_>, _>>();
-    match certificates? {
+    match TrustFile::parse(pem)?.certificates {
         empty if empty.is_empty() => Err(PemError::NotFound(what.to_owned())),
         certificates => Ok(certificates),
+    }
+}
+
+/// Parses all revocation lists of a file, which must contain at least one.
+pub fn revocation_lists(content: &[u8]) -> Result<Vec<RevocationList>, PemError> {
+    match TrustFile::parse(content)?.lists {
+        empty if empty.is_empty() => Err(PemError::NoRevocationList),
+        lists => Ok(lists),
     }
 }
 

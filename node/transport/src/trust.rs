@@ -18,7 +18,7 @@ pub struct TrustedCas {
 }
 
 impl TrustedCas {
-    /// Parses the content of a PEM file, which must contain at least one certificate.
+    /// Parses the content of a file, which must contain at least one certificate.
     pub fn parse(content: &[u8]) -> Result<TrustedCas, PemError> {
         pem::certificates("CA certificate", content).map(TrustedCas::from)
     }

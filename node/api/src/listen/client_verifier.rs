@@ -9,7 +9,6 @@
 //! * A certificate revocation list (CRL) can revoke certificates. Revoking a CA certificate also revokes all
 //!   certificates that it issued, directly or indirectly.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
@@ -17,55 +16,22 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, SubjectPublicKeyInfoDer, UnixTime};
+use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
 use transport::pem::{self, PemError, provider};
 use transport::trust::TrustedCas;
 use x509_parser::asn1_rs::Any;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};
 use x509_parser::prelude::{ASN1Time, FromDer, X509Version};
-use x509_parser::revocation_list::CertificateRevocationList;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-/// Revoked certificates, identified by issuer and serial number.
-pub(super) type RevokedCertificates = BTreeSet<(Vec<u8>, Vec<u8>)>;
-
-/// Why a certificate revocation list could not be loaded.
-#[derive(Debug, thiserror::Error)]
-pub enum CrlError {
-    /// The file is not valid PEM.
-    #[error(transparent)]
-    Pem(#[from] rustls_pki_types::pem::Error),
-    /// The file contains no revocation list.
-    #[error("it holds no revocation list, PEM or DER")]
-    NotFound,
-}
-
-/// Parses a CRL file: one or more lists, in PEM or DER format.
-pub(super) fn parse_crl(content: &[u8]) -> Result<RevokedCertificates, CrlError> {
-    let mut lists = CertificateRevocationListDer::pem_slice_iter(content).collect::<Result<Vec<_>, _>>()?;
-    if lists.is_empty() {
-        lists.push(CertificateRevocationListDer::from(content.to_vec()));
-    }
-    let mut revoked = RevokedCertificates::new();
-    for list in &lists {
-        let first = CertificateRevocationList::from_der(list).map_err(|_| CrlError::NotFound)?;
-        for (_, list) in std::iter::successors(Some(first), |&(rest, _)| CertificateRevocationList::from_der(rest).ok())
-        {
-            let issuer = list.issuer().as_raw().to_vec();
-            let numbers = list.iter_revoked_certificates().map(|one| one.raw_serial().to_vec());
-            revoked.extend(numbers.map(|number| (issuer.clone(), number)));
-        }
-    }
-    Ok(revoked)
-}
+use super::revocations::RevocationCheck;
 
 /// Builds a verifier that checks client certificates against these CA certificates.
 pub(super) fn verifier(
     cas: impl Into<TrustedCas>,
     required: bool,
-    revoked: RevokedCertificates,
+    revoked: RevocationCheck,
 ) -> Result<Arc<dyn ClientCertVerifier>, PemError> {
     let library = |cas: &[CertificateDer<'static>]| {
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(pem::roots(cas)?), provider());
@@ -106,24 +72,19 @@ struct ClientVerifier {
     revoked_cas: Vec<CertificateDer<'static>>,
     /// The certificates in the CA file that have expired.
     expired_cas: Vec<CertificateDer<'static>>,
-    revoked: RevokedCertificates,
+    revoked: RevocationCheck,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-fn parse_certificate<'c>(certificate: &'c CertificateDer<'_>) -> Result<X509Certificate<'c>, CertificateError> {
+pub(super) fn parse_certificate<'c>(
+    certificate: &'c CertificateDer<'_>,
+) -> Result<X509Certificate<'c>, CertificateError> {
     let (_, certificate) = X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
     Ok(certificate)
 }
 
-fn is_revoked(certificate: &X509Certificate<'_>, revoked: &RevokedCertificates) -> bool {
-    revoked.contains(&(
-        certificate.issuer().as_raw().to_vec(),
-        certificate.raw_serial().to_vec(),
-    ))
-}
-
 /// Returns whether one of these CAs signed the certificate directly.
-fn is_signed_by(certificate: &X509Certificate<'_>, cas: &[CertificateDer<'_>]) -> bool {
+pub(super) fn is_signed_by(certificate: &X509Certificate<'_>, cas: &[CertificateDer<'_>]) -> bool {
     cas.iter().flat_map(parse_certificate).any(|ca| {
         ca.subject().as_raw() == certificate.issuer().as_raw()
             && certificate.verify_signature(Some(ca.public_key())).is_ok()
@@ -134,13 +95,14 @@ fn is_signed_by(certificate: &X509Certificate<'_>, cas: &[CertificateDer<'_>]) -
 /// revoked and a valid certificate for the same key, the certificates that it issued stay valid.
 fn partition_revoked(
     mut good: Vec<CertificateDer<'static>>,
-    revoked: &RevokedCertificates,
+    revoked: &RevocationCheck,
 ) -> (Vec<CertificateDer<'static>>, Vec<CertificateDer<'static>>) {
     let mut fallen = Vec::new();
     loop {
         let falls = |one: &CertificateDer<'_>| {
-            parse_certificate(one)
-                .is_ok_and(|one| is_revoked(&one, revoked) || is_signed_by(&one, &fallen) && !is_signed_by(&one, &good))
+            parse_certificate(one).is_ok_and(|one| {
+                revoked.is_revoked(&one, &[]) || is_signed_by(&one, &fallen) && !is_signed_by(&one, &good)
+            })
         };
         match good.iter().position(falls) {
             Some(index) => fallen.push(good.remove(index)),
@@ -273,9 +235,11 @@ impl ClientCertVerifier for ClientVerifier {
     ) -> Result<ClientCertVerified, Error> {
         let verified = self.verify_chain(end_entity, intermediates, now);
         if !self.revoked.is_empty() {
+            // A client that is rejected anyway must not cause more signature checks.
+            let presented = if verified.is_ok() { intermediates } else { &[] };
             for certificate in std::iter::once(end_entity).chain(intermediates) {
                 let certificate = parse_certificate(certificate)?;
-                if is_revoked(&certificate, &self.revoked)
+                if self.revoked.is_revoked(&certificate, presented)
                     || verified.is_err() && is_signed_by(&certificate, &self.revoked_cas)
                 {
                     return Err(CertificateError::Revoked.into());

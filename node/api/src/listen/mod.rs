@@ -12,6 +12,7 @@
 //! * [`http`]: serves HTTP/1.1, and rejects connections; `header_timer` decides when an idle one is closed
 //! * [`tls`]: a port's certificates; `client_verifier` verifies client certificates, and `tenants` loads the CAs of
 //!   keyspaces
+//! * `revocations`: decides which list revokes a certificate; `shared_lists` reads those of other ports and keyspaces
 //! * `client_validity`: ends a connection whose certificate has expired or was revoked
 //! * [`RejectionMetrics`]: counts rejected connections by reason
 //! * [`TrafficMetrics`]: counts the bytes from and to clients
@@ -22,6 +23,8 @@ mod header_timer;
 pub mod http;
 mod local_cas;
 mod rejection_metrics;
+mod revocations;
+mod shared_lists;
 mod socket;
 mod tenant_list;
 mod tenants;
@@ -56,7 +59,6 @@ use ::http::StatusCode;
 pub use crate::context::host::{Host, find_subdomain, hosts, strip_domain};
 pub use crate::context::{ConnectionInfo, stopped};
 pub use crate::edge::rejection::RequestRejection;
-pub use client_verifier::CrlError;
 pub use local_cas::LocalCas;
 pub use rejection_metrics::{RejectReason, RejectionCounter, RejectionMetrics};
 pub use socket::ClientSocket;

@@ -1,5 +1,5 @@
 //! Loads the CAs of individual keyspaces from `client_tls.keyspace_ca_dir`: `orders.pem` is the CA of `orders`,
-//! and `orders.crl` is an optional revocation list for its clients.
+//! and `orders.crl` is an optional revocation list of that CA.
 //!
 //! The port rejects all clients of a keyspace whose file is unreadable or misnamed, or is missing although the keyspace
 //! is in the [local list](super::tenant_list). The file `orders.none` takes `orders` off that list.
@@ -12,9 +12,10 @@ use std::sync::Arc;
 
 use settings::CredentialDirectory;
 use settings::keyspace::DEFAULT;
+use transport::pem;
+use transport::trust_file::RevocationList;
 
 use super::TlsError;
-use super::client_verifier::{RevokedCertificates, parse_crl};
 use super::tenant_list::TenantList;
 use crate::edge::keyspace_selector::KeyspaceResolver;
 
@@ -30,8 +31,8 @@ pub(super) struct KeyspaceCaDirectory {
 pub(super) struct KeyspaceCas {
     /// For each keyspace that requires a CA: the content of its file, or the reason why it is unavailable.
     pub(super) by_keyspace: BTreeMap<String, Result<Vec<u8>, String>>,
-    /// The certificates that the keyspaces' own revocation lists name.
-    pub(super) revoked: BTreeMap<String, RevokedCertificates>,
+    /// The revocation lists in each keyspace's own file.
+    pub(super) revoked: BTreeMap<String, Vec<RevocationList>>,
     /// The keyspaces that have a file `NAME.none`.
     pub(super) waived: BTreeSet<String>,
     /// Warnings to log: one for each file that applies to no keyspace, and one if the local list could not be
@@ -99,7 +100,12 @@ impl KeyspaceCaDirectory {
                     .by_keyspace
                     .insert(name.to_owned(), Err(missing_ca_message(name, &reason)));
             }
-            if name == DEFAULT {
+            if is_list_name(file) && (name == DEFAULT || !is_keyspace) {
+                found.warnings.push(format!(
+                    "{shown} has no {right} beside it. Give it the name of a keyspace that trusts its CA, add it to \
+                     client_crl_file, or remove it if nothing trusts that CA"
+                ));
+            } else if name == DEFAULT {
                 let remark =
                     format!("{shown} does not apply to the keyspace default, whose CA is client_tls.trusted_ca_file");
                 found.warnings.push(remark);
@@ -117,13 +123,14 @@ impl KeyspaceCaDirectory {
     }
 
     /// Reads the revocation list of a keyspace. An unusable one closes the keyspace, as an unusable CA does.
-    fn read_revoked(&self, name: &str, files: &BTreeMap<String, PathBuf>) -> Result<RevokedCertificates, String> {
+    fn read_revoked(&self, name: &str, files: &BTreeMap<String, PathBuf>) -> Result<Vec<RevocationList>, String> {
         let names = [format!("{name}.crl"), format!("{name}.crl.pem")];
-        let mut revoked = RevokedCertificates::new();
+        let mut revoked = Vec::new();
         for (file, readable) in files {
             if names.iter().any(|name| name.eq_ignore_ascii_case(file)) {
                 let content = fs::read(readable).map_err(|error| error.to_string());
-                let listed = content.and_then(|content| parse_crl(&content).map_err(|error| error.to_string()));
+                let listed =
+                    content.and_then(|content| pem::revocation_lists(&content).map_err(|error| error.to_string()));
                 revoked
                     .extend(listed.map_err(|error| format!("{}: {error}", self.directory.path.join(file).display()))?);
             }
@@ -138,8 +145,16 @@ fn missing_ca_message(name: &str, reason: &str) -> String {
     )
 }
 
+/// Returns whether a file has the name of a revocation list.
+pub(super) fn is_list_name(file: &str) -> bool {
+    let extension = file.split_once('.').map_or("", |(_, extension)| extension);
+    ["crl", "crl.pem"]
+        .iter()
+        .any(|known| known.eq_ignore_ascii_case(extension))
+}
+
 /// Returns the files of a directory by name. Hidden files are skipped, because editors and Kubernetes create them.
-fn files(directory: &CredentialDirectory) -> io::Result<BTreeMap<String, PathBuf>> {
+pub(super) fn files(directory: &CredentialDirectory) -> io::Result<BTreeMap<String, PathBuf>> {
     let files = directory.files()?.into_iter();
     Ok(files.filter(|(name, _)| !name.starts_with('.')).collect())
 }

@@ -9,6 +9,7 @@ use std::{fmt, io};
 use base::clock::unix_time;
 use base::renewed;
 use control::serving::TenantCa;
+use parking_lot::Mutex;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{Acceptor, NoServerSessionStorage};
 use rustls::version::{TLS12, TLS13};
@@ -22,15 +23,18 @@ use tokio_rustls::server::TlsStream;
 use tracing::{error, info, warn};
 use transport::pem::{self, PemError, provider};
 use transport::trust::{self, TrustedCas};
+use transport::trust_file::{RevocationList, TrustFile};
 use transport::validity::{NodeCertificate, RevokedNodes, chain_expiry};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::{FromDer, GeneralName};
 
 use super::client_validity::{ClientValidity, InvalidCertificateError};
+use super::revocations::{InstalledFor, RevocationCheck, Revocations};
+use super::shared_lists::SharedLists;
 use super::tenant_list::TenantList;
 use super::tenants::{KeyspaceCaDirectory, KeyspaceCas};
 use super::used_certificates::{ClientCertificates, PortCertificates};
-use super::{CrlError, RejectReason, client_verifier, find_subdomain};
+use super::{RejectReason, client_verifier, find_subdomain};
 use crate::context::{CertificateName, TlsHandshake};
 use crate::edge::keyspace_selector::KeyspaceResolver;
 
@@ -48,21 +52,13 @@ pub enum TlsError {
         /// The cause.
         error: io::Error,
     },
-    /// A certificate, key or CA file has invalid content.
+    /// A certificate, key, CA file or revocation list has invalid content.
     #[error("{}: {error}", path.display())]
     Pem {
         /// The file.
         path: PathBuf,
         /// The cause.
         error: PemError,
-    },
-    /// The certificate revocation list is invalid.
-    #[error("{}: {error}", path.display())]
-    Crl {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        error: CrlError,
     },
     /// The private key does not match the certificate.
     #[error("{} is not the key of {}", key.display(), certificate.display())]
@@ -120,6 +116,7 @@ struct TlsFileContents {
     ca: Vec<u8>,
     revoked: Vec<u8>,
     keyspaces: KeyspaceCas,
+    shared: Vec<Arc<RevocationList>>,
 }
 
 impl TlsFileContents {
@@ -134,12 +131,37 @@ impl TlsFileContents {
             ca: Some(self.ca.clone()),
             revoked: Some(self.revoked.clone()),
             keyspaces: Some(self.keyspaces.clone()),
+            shared: Some(self.shared.clone()),
         }
+    }
+
+    /// Collects the CAs and the lists of all files. As in OpenSSL, a CA file may contain lists too.
+    fn revocations(&self, files: &PortTlsSettings) -> Result<Revocations, TlsError> {
+        let mut all = Revocations::default();
+        if let Some(file) = files.client_ca.as_ref().and_then(|ca| ca.crl_file.as_ref()) {
+            let lists = pem::revocation_lists(&self.revoked).map_err(in_file(file))?;
+            all.add_lists(lists, &InstalledFor::Port);
+        }
+        for (name, lists) in &self.keyspaces.revoked {
+            all.add_lists(lists.clone(), &InstalledFor::Keyspace(name.clone()));
+        }
+        all.add_lists(self.shared.clone(), &InstalledFor::Others);
+
+        let tenants = self.keyspaces.by_keyspace.iter();
+        let tenants = tenants.filter_map(|(name, ca)| Some((InstalledFor::Keyspace(name.clone()), ca.as_ref().ok()?)));
+        for (installed_for, content) in tenants.chain([(InstalledFor::Port, &self.ca)]) {
+            // An unusable CA file is reported when its verifier is built.
+            let file = TrustFile::parse(content).unwrap_or_default();
+            all.add_cas(file.certificates);
+            all.add_lists(file.lists, &installed_for);
+        }
+        Ok(all)
     }
 
     fn read(
         files: &PortTlsSettings,
         tenants: Option<&KeyspaceCaDirectory>,
+        shared: &SharedLists,
         names: Option<&dyn KeyspaceResolver>,
     ) -> Result<TlsFileContents, TlsError> {
         let read = |path: &Path| {
@@ -156,6 +178,7 @@ impl TlsFileContents {
             ca: read_if(ca.map(|ca| &ca.file))?,
             revoked: read_if(ca.and_then(|ca| ca.crl_file.as_ref()))?,
             keyspaces: tenants.map_or(Ok(KeyspaceCas::default()), |tenants| tenants.read(names))?,
+            shared: shared.read(),
         })
     }
 }
@@ -167,6 +190,7 @@ struct TrustFiles {
     ca: Option<Vec<u8>>,
     revoked: Option<Vec<u8>>,
     keyspaces: Option<KeyspaceCas>,
+    shared: Option<Vec<Arc<RevocationList>>>,
 }
 
 /// The result of one poll of the files.
@@ -190,11 +214,20 @@ struct ServerConfigs {
     expires_at: i64,
     /// The verifiers of the port (`None`) and of the keyspaces with their own CA.
     verifiers: BTreeMap<Option<String>, Arc<dyn ClientCertVerifier>>,
+    revocations: Arc<Revocations>,
     /// The files from which all this was built.
     contents: TlsFileContents,
 }
 
 impl ServerConfigs {
+    /// Describes each keyspace whose files are unusable.
+    fn describe_closed(&self) -> impl Iterator<Item = String> {
+        self.keyspaces.iter().filter_map(|(name, config)| {
+            let reason = config.as_ref().err()?;
+            Some(format!("all clients of the keyspace {name} are rejected: {reason}"))
+        })
+    }
+
     /// Verifies a connected client as if it connected now. `keyspace` is the one that its port or server name selects.
     fn verify(&self, keyspace: Option<&String>, chain: &[CertificateDer<'_>]) -> Result<(), InvalidCertificateError> {
         let tenant = keyspace.filter(|name| self.keyspaces.contains_key(*name)).cloned();
@@ -232,6 +265,9 @@ pub struct PortTls {
     keyspace_source: KeyspaceSource,
     clients: ClientCertificates,
     tenants: Option<Arc<KeyspaceCaDirectory>>,
+    shared: Arc<SharedLists>,
+    /// Why the present files are not in use.
+    reload_error: Arc<Mutex<Option<String>>>,
     configs: watch::Sender<Arc<ServerConfigs>>,
     revoked_nodes: watch::Sender<Arc<RevokedNodes>>,
 }
@@ -267,7 +303,8 @@ impl PortTls {
             .as_ref()
             .map(|directory| KeyspaceCaDirectory::open(directory, data_dir));
         let tenants = tenants.transpose()?.map(Arc::new);
-        let initial_contents = TlsFileContents::read(&files, tenants.as_deref(), None)?;
+        let shared = Arc::new(SharedLists::new(&files));
+        let initial_contents = TlsFileContents::read(&files, tenants.as_deref(), &shared, None)?;
         let configs = build_configs(&files, protocols, &initial_contents)?;
         if configs.expires_at < unix_time().as_secs().cast_signed() {
             // The node starts anyway, because the other members still need its votes.
@@ -279,6 +316,8 @@ impl PortTls {
             keyspace_source: KeyspaceSource::Domain(None),
             clients: ClientCertificates::default(),
             tenants,
+            shared,
+            reload_error: Arc::default(),
             configs: watch::Sender::new(Arc::new(configs)),
             revoked_nodes: watch::Sender::default(),
         })
@@ -319,11 +358,8 @@ impl PortTls {
     #[must_use]
     pub fn keyspace_ca_warnings(&self) -> Vec<String> {
         let configs = self.configs();
-        let closed = configs.keyspaces.iter().filter_map(|(name, config)| {
-            let reason = config.as_ref().err()?;
-            Some(format!("all clients of the keyspace {name} are rejected: {reason}"))
-        });
-        closed.chain(configs.contents.keyspaces.warnings.clone()).collect()
+        let unused = configs.contents.keyspaces.warnings.clone();
+        configs.describe_closed().chain(unused).collect()
     }
 
     pub(super) fn has_waiver(&self, keyspace: &str) -> bool {
@@ -353,6 +389,7 @@ impl PortTls {
                 remarks.is_empty() && configs.keyspaces.values().all(Result::is_ok),
             );
             self.configs.send_replace(configs);
+            *self.reload_error.lock() = None;
             on_reload(Some(expires_at), is_valid);
             for remark in remarks {
                 warn!("client_tls.keyspace_ca_dir: {remark}");
@@ -378,6 +415,7 @@ impl PortTls {
                 self.replace_trust(&trust);
                 on_reload(None, false);
                 warn!(port, %reason, "failed to reload TLS files, keeping the previous certificate");
+                *self.reload_error.lock() = Some(reason);
             }
         };
         renewed::poll_for_changes(
@@ -407,6 +445,9 @@ impl PortTls {
             if let Some(keyspaces) = &trust.keyspaces {
                 contents.keyspaces.clone_from(keyspaces);
             }
+            if let Some(shared) = &trust.shared {
+                contents.shared.clone_from(shared);
+            }
         });
         if let Some(ca) = &trust.ca {
             try_change(&|contents| contents.ca.clone_from(ca));
@@ -421,7 +462,7 @@ impl PortTls {
     async fn poll(&self, names: Arc<dyn KeyspaceResolver>) -> PolledFiles {
         let port = self.clone();
         let polled = tokio::task::spawn_blocking(move || PolledFiles {
-            contents: TlsFileContents::read(&port.files, port.tenants.as_deref(), Some(&*names))
+            contents: TlsFileContents::read(&port.files, port.tenants.as_deref(), &port.shared, Some(&*names))
                 .map_err(|error| (error.to_string(), Box::new(port.read_trust(&*names)))),
             expired_cas: port.configs().contents.count_expired(),
         });
@@ -437,25 +478,25 @@ impl PortTls {
             ca: ca.and_then(|ca| std::fs::read(&ca.file).ok()),
             revoked: ca.and_then(|ca| std::fs::read(ca.crl_file.as_ref()?).ok()),
             keyspaces: self.tenants.as_ref().and_then(|tenants| tenants.read(Some(names)).ok()),
+            shared: Some(self.shared.read()),
         }
     }
 
     /// Returns the certificates that are in use, which may be older than the files.
     #[must_use]
     pub fn certificates(&self) -> PortCertificates {
-        let contents = self.configs().contents.clone();
+        let configs = self.configs();
+        let contents = configs.contents.clone();
         let keyspaces = contents.keyspaces.by_keyspace.into_iter();
-        let own = client_verifier::parse_crl(&contents.revoked).map_or(0, |revoked| revoked.len());
-        let tenants = contents.keyspaces.revoked.into_iter();
-        let tenants = tenants.map(|(name, revoked)| (Some(name), revoked.len()));
+        let count = |installed_for| configs.revocations.count(&installed_for);
+        let own = self.files.client_ca.iter().map(|_| (None, count(InstalledFor::Port)));
+        let tenants = contents.keyspaces.revoked.into_keys();
+        let tenants = tenants.map(|name| (Some(name.clone()), count(InstalledFor::Keyspace(name))));
+        let stale = self.reload_error.lock().clone();
+        let stale = stale.map(|reason| format!("it keeps the previous files, and would fail to restart: {reason}"));
         PortCertificates {
-            revoked: self
-                .files
-                .client_ca
-                .iter()
-                .map(|_| (None, own))
-                .chain(tenants)
-                .collect(),
+            revoked: own.chain(tenants).collect(),
+            errors: configs.describe_closed().chain(stale).collect(),
             chain: contents.certificate,
             trusted: contents.ca,
             keyspaces: keyspaces.filter_map(|(name, ca)| Some((name, ca.ok()?))).collect(),
@@ -554,17 +595,14 @@ fn build_configs(
     let expires_at = chain_expiry(&chain).unwrap_or(leaf_expiry);
     let configure = |verifier| build_server_config(files, protocols, chain.clone(), &content.key, verifier);
     let ca = files.client_ca.as_ref();
-    let revoked = match ca.and_then(|ca| ca.crl_file.as_ref()) {
-        Some(file) => client_verifier::parse_crl(&content.revoked).map_err(|error| TlsError::Crl {
-            path: file.clone(),
-            error,
-        })?,
-        None => client_verifier::RevokedCertificates::new(),
-    };
+    let revocations = Arc::new(content.revocations(files)?);
     let mut verifiers = BTreeMap::new();
     let mut build_verifier = |tenant: Option<&String>, cas: TrustedCas, required| {
-        let own = tenant.and_then(|name| content.keyspaces.revoked.get(name));
-        let revoked = revoked.iter().chain(own.into_iter().flatten()).cloned().collect();
+        let revoked = RevocationCheck {
+            revocations: revocations.clone(),
+            keyspace: tenant.cloned(),
+            trusted: cas.all(),
+        };
         let verifier = client_verifier::verifier(cas, required, revoked)?;
         verifiers.insert(tenant.cloned(), verifier.clone());
         Ok::<_, PemError>(verifier)
@@ -596,6 +634,7 @@ fn build_configs(
         certificate_hosts: host_names(&chain[0]).unwrap_or_default().into(),
         expires_at,
         verifiers,
+        revocations,
         contents: content.clone(),
     })
 }

@@ -24,6 +24,8 @@ pub struct PortCertificates {
     pub keyspaces: Vec<(String, Vec<u8>)>,
     /// The number of revoked certificates in each list: the port's (`None`), and those of the keyspaces with a CA.
     pub revoked: Vec<(Option<String>, usize)>,
+    /// Describes each file that the port has rejected.
+    pub errors: Vec<String>,
     /// The certificates of recent clients.
     pub clients: Vec<Arc<CertificateDer<'static>>>,
 }

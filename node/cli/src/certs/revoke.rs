@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use layout::ClusterDirectory;
 use layout::inspect::CertificateSummary;
 use serde_json::json;
+use transport::pem;
 
 use crate::init::helm::upgrade_commands;
 use crate::output::print_result;
@@ -17,6 +18,7 @@ const CRL_IN_POD: &str = "/etc/synod/certificates/crl.pem";
 #[command(group = clap::ArgGroup::new("client").required(true), after_help = "\
 The command only writes crl.pem beside the CA. A node rejects the certificates, and closes their connections, once it \
 has that file: as NAME.crl in client_tls.keyspace_ca_dir for the CA of the keyspace NAME, or else as client_crl_file. \
+The list then applies to every keyspace and port of that node that trusts the CA. \
 For the certificate of a node, use `synod member revoke`.
 
 Examples:
@@ -29,7 +31,7 @@ pub(super) struct RevokeArgs {
     /// Revokes the client's present certificate, and those that `synod certs client --force` has replaced
     #[arg(long, value_name = "NAME", group = "client")]
     name: Option<String>,
-    /// Revokes the certificate in this PEM file
+    /// Revokes the client certificates in this file
     #[arg(long, value_name = "FILE", group = "client")]
     cert: Option<PathBuf>,
 }
@@ -42,8 +44,16 @@ pub(super) fn run(args: &RevokeArgs) -> Result<()> {
     }
     if let Some(file) = &args.cert {
         let content = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-        let leaf = CertificateSummary::from_pem(&content).into_iter().next();
-        certificates.push(leaf.with_context(|| format!("{} has no PEM certificate", file.display()))?);
+        let all =
+            pem::certificates("certificate", &content).with_context(|| format!("cannot use {}", file.display()))?;
+        let all = all
+            .iter()
+            .map(|der| CertificateSummary::from_der(der))
+            .collect::<Option<Vec<_>>>();
+        let all = all.with_context(|| format!("cannot parse a certificate in {}", file.display()))?;
+        // A client's certificate may be followed by its CA.
+        let is_client = |one: &&CertificateSummary| !all.iter().any(|other| other.is_issued_by(one));
+        certificates.extend(all[..1].iter().chain(all[1..].iter().filter(is_client)).cloned());
     }
     let file = directory.revoke(&certificates)?;
     let (mut text, mut revoked) = (format!("Wrote {}, which revokes:\n", file.display()), Vec::new());

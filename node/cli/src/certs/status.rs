@@ -26,8 +26,8 @@ Examples:
   synod certs status --dir shop
   synod certs status --endpoints https://db1.example.com:7480 --cacert ca.pem
 
-Exit codes: 0 every member has responded, has the files of the directory, and lacks no revocation that another one \
-has; 1 otherwise; 2 invalid usage.")]
+Exit codes: 0 every member has responded, has the files of the directory, has rejected no file, and lacks no \
+revocation that another one has; 1 otherwise; 2 invalid usage.")]
 pub(super) struct StatusArgs {
     /// The directory that `synod init` or `synod certs ca` wrote, to compare the nodes with
     #[arg(long, value_name = "DIR")]
@@ -54,6 +54,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<()> {
                 if let Some(directory) = &directory {
                     differences = compare(directory, *node, loaded).unwrap_or_else(|error| vec![error.to_string()]);
                 }
+                differences.extend(loaded.errors.iter().cloned());
                 differences.extend(find_missing_revocations(loaded, &report));
             }
             Err(reason) => notes.push(format!("{}: {reason}", one.name)),

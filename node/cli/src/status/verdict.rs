@@ -31,6 +31,7 @@ pub(super) fn summary(
     };
     let text = line + &describe_links(&verdict.failed_links) + &errors;
     let text = describe_diverged(verdict)
+        .chain(describe_closed(verdict))
         .chain(verdict.recovery_advice.clone())
         .chain(describe_fenced(verdict))
         .fold(text, |text, line| format!("{text}\n{line}"));
@@ -50,6 +51,19 @@ fn describe_diverged(verdict: &Verdict) -> impl Iterator<Item = String> {
             keyspace.name,
             keyspace.mismatch.as_ref()?
         ))
+    })
+}
+
+/// Returns a line for each keyspace whose clients some replicas reject.
+fn describe_closed(verdict: &Verdict) -> impl Iterator<Item = String> {
+    let closed = verdict.keyspaces.iter().filter(|it| !it.closed_on.is_empty());
+    closed.map(|keyspace| {
+        format!(
+            "ALL CLIENTS of {} ARE REJECTED on {}: its CA or revocation list is missing or unusable. \
+             Run: synod certs status",
+            keyspace.name,
+            keyspace.closed_on.join(", ")
+        )
     })
 }
 
@@ -156,6 +170,8 @@ pub(super) fn check(verdict: Result<Verdict, VerdictError>, name: Option<&str>) 
     ensure!(verdict.state == State::Working && all_work, "{}", verdict.summary);
     let diverged = Vec::from_iter(describe_diverged(&verdict));
     ensure!(diverged.is_empty(), "{}", diverged.join("; "));
+    let closed = Vec::from_iter(describe_closed(&verdict));
+    ensure!(closed.is_empty(), "{}", closed.join("; "));
     Ok(())
 }
 
@@ -197,5 +213,22 @@ mod tests {
         assert_eq!(passed, [true, false, false, false]);
         let error = check(Err(VerdictError::Unsupported), None).expect_err("no verdict");
         assert!(error.to_string().contains("older release"), "{error}");
+    }
+
+    #[test]
+    fn the_check_fails_while_one_replica_rejects_the_clients_of_a_keyspace() {
+        let verdict = || {
+            let verdict = serde_json::json!({
+                "state": "working", "summary": "", "weakest": [], "down": [],
+                "keyspaces": [
+                    { "name": "a", "state": "working", "voting": [] },
+                    { "name": "b", "state": "working", "voting": [], "closed_on": ["n3"] },
+                ],
+            });
+            serde_json::from_value(verdict).map_err(VerdictError::from)
+        };
+        assert!(check(verdict(), Some("a")).is_ok());
+        let error = check(verdict(), None).expect_err("b is closed on n3");
+        assert!(error.to_string().contains("of b ARE REJECTED on n3"), "{error}");
     }
 }

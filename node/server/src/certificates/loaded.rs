@@ -27,6 +27,7 @@ impl CertificateSources {
             issuer.map(CertificateSummary::key_id)
         };
         let (mut certificates, mut clients, mut revoked) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+        let mut errors = Vec::new();
         let mut add = |kind, keyspace: Option<&str>, listed: &[CertificateSummary]| {
             certificates.extend(listed.iter().map(|one| LoadedCertificate {
                 kind,
@@ -55,6 +56,7 @@ impl CertificateSources {
                 let cas = CertificateSummary::from_pem(bundle);
                 add(CertificateKind::KeyspaceCa, Some(keyspace), &cas);
             }
+            errors.extend(used.errors.iter().map(|error| format!("{}: {error}", kind.name())));
             revoked.extend(used.revoked.iter().map(|(keyspace, count)| match keyspace {
                 Some(name) => (format!("client_tls.keyspace_ca_dir/{name}.crl"), *count),
                 None => (format!("{}.client_crl_file", kind.name()), *count),
@@ -70,6 +72,7 @@ impl CertificateSources {
             certificates,
             clients,
             revoked,
+            errors,
         }
     }
 }

@@ -1,13 +1,16 @@
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, date_time_ymd,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyIdMethod, KeyPair, RevokedCertParams, SerialNumber, date_time_ymd,
 };
 use rustls::sign::{CertifiedKey, Signer, SigningKey, SingleCertAndKey};
 use rustls::{
     ClientConfig, ClientConnection, ProtocolVersion, RootCertStore, ServerConfig, ServerConnection, SignatureAlgorithm,
 };
 use rustls_pki_types::{PrivateKeyDer, ServerName};
+use transport::trust_file::RevocationList;
 
 use super::*;
+use crate::listen::revocations::{InstalledFor, Revocations};
 
 const V1_PEM: &[u8] = include_bytes!("../old_client.pem");
 
@@ -92,7 +95,7 @@ fn handshake_as(
 fn a_v1_certificate_is_accepted_if_a_trusted_ca_signed_it() {
     let [authority, client] = certificates(V1_PEM);
     for newest in [true, false] {
-        let accepted = verifier(vec![authority.clone()], true, RevokedCertificates::new()).expect("a CA");
+        let accepted = verifier(vec![authority.clone()], true, RevocationCheck::default()).expect("a CA");
         let met = handshake(accepted, newest).expect("the handshake succeeds");
         assert_eq!(met == ProtocolVersion::TLSv1_3, newest);
     }
@@ -101,13 +104,13 @@ fn a_v1_certificate_is_accepted_if_a_trusted_ca_signed_it() {
     params.distinguished_name.push(DnType::CommonName, "authority");
     let key = KeyPair::generate().expect("a key");
     let namesake = params.self_signed(&key).expect("a CA").der().clone();
-    let stranger = verifier(vec![namesake], true, RevokedCertificates::new()).expect("a CA");
+    let stranger = verifier(vec![namesake], true, RevocationCheck::default()).expect("a CA");
     assert_eq!(
         handshake(stranger, true),
         Err(Error::InvalidCertificate(CertificateError::UnknownIssuer))
     );
     // The certificate has expired by this time.
-    let accepted = verifier(vec![authority], true, RevokedCertificates::new()).expect("a CA");
+    let accepted = verifier(vec![authority], true, RevocationCheck::default()).expect("a CA");
     let late = UnixTime::since_unix_epoch(std::time::Duration::from_secs(5_000_000_000));
     let result = accepted.verify_client_cert(&client, &[], late);
     assert_eq!(
@@ -119,7 +122,7 @@ fn a_v1_certificate_is_accepted_if_a_trusted_ca_signed_it() {
 #[test]
 fn a_v1_client_may_use_any_tls_1_2_signature_scheme() {
     let [authority, _] = certificates(V1_RSA_PEM);
-    let accepted = |authority| verifier(vec![authority], true, RevokedCertificates::new()).expect("a CA");
+    let accepted = |authority| verifier(vec![authority], true, RevocationCheck::default()).expect("a CA");
     for scheme in [
         SignatureScheme::RSA_PKCS1_SHA256,
         SignatureScheme::RSA_PKCS1_SHA512,
@@ -142,22 +145,26 @@ fn a_v1_client_may_use_any_tls_1_2_signature_scheme() {
 
 #[test]
 fn a_revoked_certificate_is_rejected() {
-    let listed = parse_crl(V1_PEM).expect("a list");
-    assert_eq!(listed.len(), 1);
+    let mut revocations = Revocations::default();
+    revocations.add_lists(pem::revocation_lists(V1_PEM).expect("a list"), &InstalledFor::Others);
+    revocations.add_cas(certificates(V1_PEM));
+    let listed = RevocationCheck {
+        revocations: Arc::new(revocations),
+        ..RevocationCheck::default()
+    };
     let accepted = verifier(certificates(V1_PEM)[..1].to_vec(), true, listed).expect("a CA");
     assert_eq!(
         handshake(accepted, true),
         Err(Error::InvalidCertificate(CertificateError::Revoked))
     );
-    let list = CertificateRevocationListDer::from_pem_slice(V1_PEM).expect("a list");
-    assert_eq!(parse_crl(&list).expect("a list").len(), 1, "in DER as well");
-    assert!(matches!(parse_crl(b"nonsense"), Err(CrlError::NotFound)));
 }
 
 /// A certificate with its key.
 struct TestCertificate {
     certificate: CertificateDer<'static>,
     issuer: Issuer<'static, KeyPair>,
+    /// A list in which its issuer revokes it.
+    revocation: RevocationList,
 }
 
 const CA: IsCa = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -180,21 +187,57 @@ impl TestCertificate {
             Some(above) => params.signed_by(&key, &above.issuer),
             None => params.self_signed(&key),
         };
+        let certificate = signed.expect("a certificate").der().clone();
+        let issuer = Issuer::new(params, key);
         TestCertificate {
-            certificate: signed.expect("a certificate").der().clone(),
-            issuer: Issuer::new(params, key),
+            revocation: revoke(above.map_or(&issuer, |above| &above.issuer), &certificate),
+            certificate,
+            issuer,
         }
     }
 }
 
+/// Returns a list of `issuer` with the serial number of `certificate`.
+fn revoke(issuer: &Issuer<'_, KeyPair>, certificate: &CertificateDer<'_>) -> RevocationList {
+    let certificate = parse_certificate(certificate).expect("a certificate");
+    let params = CertificateRevocationListParams {
+        this_update: date_time_ymd(2020, 1, 1),
+        next_update: date_time_ymd(2021, 1, 1),
+        crl_number: 1.into(),
+        issuing_distribution_point: None,
+        revoked_certs: vec![RevokedCertParams {
+            serial_number: SerialNumber::from_slice(certificate.raw_serial()),
+            revocation_time: date_time_ymd(2020, 1, 1),
+            reason_code: None,
+            invalidity_date: None,
+        }],
+        key_identifier_method: KeyIdMethod::Sha256,
+    };
+    let list = params.signed_by(issuer).expect("signed");
+    pem::revocation_lists(list.der()).expect("a list").remove(0)
+}
+
 /// Runs a handshake for a client with `chain`, against a server with these trusted and revoked certificates.
 fn verify(chain: &[&TestCertificate], trusted: &[&TestCertificate], revoked: &[&TestCertificate]) -> Result<(), Error> {
+    let mut revocations = Revocations::default();
+    revocations.add_lists(revoked.iter().map(|one| one.revocation.clone()), &InstalledFor::Port);
+    verify_with(chain, trusted, revocations)
+}
+
+/// Runs a handshake for a client of the keyspace `orders`.
+fn verify_with(
+    chain: &[&TestCertificate],
+    trusted: &[&TestCertificate],
+    mut revocations: Revocations,
+) -> Result<(), Error> {
     let all = |holders: &[&TestCertificate]| holders.iter().map(|one| one.certificate.clone()).collect::<Vec<_>>();
-    let revoked = revoked.iter().map(|one| {
-        let one = parse_certificate(&one.certificate).expect("a certificate");
-        (one.issuer().as_raw().to_vec(), one.raw_serial().to_vec())
-    });
-    let accepted = verifier(all(trusted), true, revoked.collect()).expect("CA certificates");
+    revocations.add_cas(all(trusted));
+    let revoked = RevocationCheck {
+        revocations: Arc::new(revocations),
+        keyspace: Some("orders".to_owned()),
+        trusted: all(trusted),
+    };
+    let accepted = verifier(all(trusted), true, revoked).expect("CA certificates");
     let key = PrivateKeyDer::try_from(chain[0].issuer.key().serialize_der()).expect("a key");
     let key = provider().key_provider.load_private_key(key).expect("a key");
     let [new, old] = [true, false]
@@ -261,6 +304,47 @@ fn a_revoked_ca_revokes_all_certificates_below_it() {
                 verify(chain, trusted, &[revoked]),
                 Err(CertificateError::Revoked.into())
             );
+        }
+    }
+}
+
+#[test]
+fn a_list_applies_to_its_ca_wherever_it_is_installed_and_not_to_a_namesake() {
+    let keyspace = |name: &str| InstalledFor::Keyspace(name.to_owned());
+    let revoked = Err(CertificateError::Revoked.into());
+    let root = TestCertificate::new("root", CA, None);
+    let [ca, namesake] = [(); 2].map(|()| TestCertificate::new("ca", CA, Some(&root)));
+    let counted = TestCertificate::with("client", Some(&ca), |params| params.serial_number = Some(1.into()));
+    let random = TestCertificate::new("client", IsCa::NoCa, Some(&ca));
+    for place in [
+        InstalledFor::Port,
+        keyspace("orders"),
+        keyspace("other"),
+        InstalledFor::Others,
+    ] {
+        let install = |lists: &[&RevocationList], other_cas: &[&TestCertificate]| {
+            let mut revocations = Revocations::default();
+            revocations.add_lists(lists.iter().copied().cloned(), &place);
+            revocations.add_cas(other_cas.iter().map(|one| one.certificate.clone()));
+            revocations
+        };
+        for (client, during_rotation) in [(&counted, &Ok(())), (&random, &revoked)] {
+            let (own, foreign) = (&client.revocation, &revoke(&namesake.issuer, &client.certificate));
+            for lists in [&[own][..], &[foreign, own], &[own, foreign]] {
+                assert_eq!(verify_with(&[client], &[&ca], install(lists, &[&namesake])), revoked);
+                assert_eq!(verify_with(&[client, &ca], &[&root], install(lists, &[])), revoked);
+            }
+            assert_eq!(
+                verify_with(&[client], &[&ca], install(&[foreign], &[&namesake])),
+                Ok(())
+            );
+            let with_both = verify_with(&[client], &[&ca, &namesake], install(&[foreign], &[]));
+            assert_eq!(&with_both, during_rotation);
+
+            // A list of an unknown signer counts only where it was installed.
+            let is_installed = place == InstalledFor::Port || place == keyspace("orders");
+            let result = verify_with(&[client, &ca], &[&root], install(&[foreign], &[]));
+            assert_eq!(result.is_err(), is_installed, "{place:?}");
         }
     }
 }

@@ -6,10 +6,14 @@ use super::*;
 impl Shop {
     /// Puts a key into the keyspace `orders` with the certificate in these files, and returns whether that succeeds.
     fn put_as(&self, files: &str) -> bool {
+        self.put_into("orders", files)
+    }
+
+    fn put_into(&self, keyspace: &str, files: &str) -> bool {
         let (host, port) = self.field(0, "client_endpoint").rsplit_once(':').expect("a port");
         let (host, name) = (
             host.trim_start_matches("https://"),
-            format!("orders.shop.example:{port}"),
+            format!("{keyspace}.shop.example:{port}"),
         );
         let line = format!(
             "--silent --fail --noproxy * --max-time 30 --resolve {name}:{host} --cacert shop/ca/ca.pem \
@@ -87,7 +91,7 @@ fn only_the_client_certificates_of_a_ca_can_be_revoked() {
         ("--cert orders/client-app.pem", "is not a client certificate of the CA"),
         ("--cert shop/ca/ca.pem", "is not a client certificate of the CA"),
         ("--cert shop/n1/certificates/node.pem", "synod member revoke 1"),
-        ("--cert shop/admin.token", "has no PEM certificate"),
+        ("--cert shop/admin.token", "holds no PEM certificate"),
     ] {
         assert_fails(
             shop.dir.path(),
@@ -102,6 +106,18 @@ fn only_the_client_certificates_of_a_ca_can_be_revoked() {
     for dir in ["orders", "shop"] {
         shop.run(&format!("synod certs revoke --dir {dir} --name app"));
     }
+    // An older list of the same CA is merged, and a file may have several certificates to revoke.
+    for name in ["b", "c"] {
+        shop.run(&format!("synod certs client --dir shop --name {name}"));
+    }
+    shop.shell("cd shop/ca; mv crl.pem old.crl; cat client-b.pem ca.pem client-c.pem >both.pem");
+    shop.run("synod certs revoke --dir shop --cert shop/ca/both.pem");
+    shop.shell("cat shop/ca/old.crl >>shop/ca/crl.pem");
+    shop.run("synod certs revoke --dir shop --name b");
+    let content = std::fs::read(shop.dir.path().join("shop/ca/crl.pem")).expect("written");
+    let lists = transport::pem::revocation_lists(&content).expect("a list");
+    assert_eq!(Vec::from_iter(lists.iter().map(|list| list.revoked.len())), [3]);
+
     shop.shell("cat orders/crl.pem >>shop/ca/crl.pem");
     assert_fails(
         shop.dir.path(),
@@ -131,6 +147,73 @@ fn certs_status_names_a_member_that_lacks_a_revocation() {
         "n2: client_tls.keyspace_ca_dir/orders.crl revokes 0 certificates, but 1",
     );
     install("n2");
+    shop.await_output(STATUS, 0, "All members have loaded");
+}
+
+#[test]
+fn a_revocation_holds_wherever_its_ca_is_trusted_and_an_unusable_list_is_reported() {
+    let shop = Shop::init("--tls --domain shop.example --base-port 9560", 1);
+    shop.run("synod certs ca --dir orders --cluster orders");
+    for name in ["app", "leaked"] {
+        shop.run(&format!("synod certs client --dir orders --name {name}"));
+    }
+    // Both files lack their final newline.
+    shop.shell(
+        "printf %s \"$(cat shop/ca/ca.pem)\" \"$(cat orders/ca.pem)\" >both.pem; \
+         for name in orders copy; do cp both.pem shop/n1/certificates/keyspaces/$name.pem; done",
+    );
+    let _node = shop.start(
+        0,
+        " --set http_tls.trusted_ca_file=both.pem --set http_tls.client_cert_auth=false",
+    );
+    shop.await_voters(0, 1);
+    let endpoint = shop.field(0, "admin_endpoint");
+    let admin = format!("--endpoints {endpoint} --cacert shop/ca/ca.pem --timeout 20s");
+    for name in ["orders", "copy"] {
+        shop.run(&format!(
+            "synod keyspace create {name} --home eu --own-ca --token-file shop/admin.token {admin}"
+        ));
+    }
+    // Whether the copy and the admin port accept a client.
+    let accepts = |name: &str| {
+        let files = format!("orders/client-{name}");
+        let line = format!(
+            "--silent --noproxy * --max-time 30 --cacert shop/ca/ca.pem --cert {files}.pem --key {files}.key \
+             {endpoint}/readyz"
+        );
+        let mut curl = std::process::Command::new("curl");
+        let output = curl.args(line.split(' ')).current_dir(shop.dir.path()).output();
+        [
+            shop.put_into("copy", &files),
+            output.expect("curl is installed").status.success(),
+        ]
+    };
+    until("the client is accepted", || {
+        (accepts("leaked") == [true; 2]).then_some(())
+    });
+
+    shop.run("synod certs revoke --dir orders --name leaked");
+    let install = "cp orders/crl.pem shop/n1/certificates/keyspaces/orders.crl";
+    shop.shell(install);
+    until("the client is rejected", || {
+        (accepts("leaked") == [false; 2]).then_some(())
+    });
+    assert_eq!(accepts("app"), [true; 2]);
+
+    shop.shell("head -c 100 orders/crl.pem >>shop/n1/certificates/keyspaces/orders.crl");
+    let await_closed = |keyspaces: Value| {
+        shop.await_verdict(0, "the closed replicas are known", |verdict| {
+            let all = verdict["keyspaces"].as_array().expect("a list").iter();
+            let closed = all.filter(|one| one["closed_on"] == json!(["n1"]));
+            Value::from_iter(closed.map(|one| one["name"].clone())) == keyspaces
+        });
+    };
+    await_closed(json!(["orders"]));
+    shop.await_output(STATUS, 1, "orders.crl: line ");
+    assert_eq!([accepts("app"), accepts("leaked")], [[true; 2], [false; 2]]);
+
+    shop.shell(install);
+    await_closed(json!([]));
     shop.await_output(STATUS, 0, "All members have loaded");
 }
 

@@ -1,0 +1,213 @@
+//! The parser for all files of certificates and certificate revocation lists (CRLs).
+//!
+//! A file is any sequence of PEM sections, DER values and comment lines, as `cat` produces from such files. It is read
+//! whole or rejected, because a skipped item is a CA that is not trusted, or a revocation without effect. The PEM
+//! reader of rustls cannot do that: it skips DER, and a section that does not begin in the first column.
+
+use std::collections::BTreeMap;
+
+use rustls::RootCertStore;
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject;
+use x509_parser::asn1_rs::Any;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::prelude::FromDer;
+use x509_parser::revocation_list::CertificateRevocationList;
+
+const BEGIN: &[u8] = b"-----BEGIN ";
+const END: &[u8] = b"-----END ";
+const DASHES: &[u8] = b"-----";
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
+/// The certificates and revocation lists of a file, in their order. Private keys and comments are left out.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct TrustFile {
+    /// The certificates.
+    pub certificates: Vec<CertificateDer<'static>>,
+    /// The revocation lists.
+    pub lists: Vec<RevocationList>,
+}
+
+/// One certificate revocation list. Its signature has not been verified.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RevocationList {
+    /// The name of its CA, in DER.
+    pub issuer: Vec<u8>,
+    /// The time of each revocation as a Unix timestamp, by the encoded serial number.
+    pub revoked: BTreeMap<Vec<u8>, i64>,
+    der: Vec<u8>,
+}
+
+/// Where and why a file cannot be read whole. The caller adds the file's name to the message.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line} (byte {offset}): {kind}")]
+pub struct TrustFileError {
+    /// The line on which the item begins, counted from 1.
+    pub line: usize,
+    /// The number of bytes before the item.
+    pub offset: usize,
+    /// The cause.
+    pub kind: ItemError,
+}
+
+/// Why an item of a file cannot be read.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ItemError {
+    /// A PEM section is truncated.
+    #[error("the PEM section is truncated: it has no matching END line")]
+    MissingEnd,
+    /// The rest of a PEM section lacks its beginning.
+    #[error("this part of a PEM section has no BEGIN line, which must start a line")]
+    MissingBegin,
+    /// A PEM section has invalid content.
+    #[error("the PEM section is damaged: it is not a valid certificate or revocation list")]
+    Damaged,
+    /// A PEM section has certificates in a format that is not supported.
+    #[error("the PEM section {0} is not supported: convert it with `openssl x509` or `openssl pkcs7 -print_certs`")]
+    Unsupported(String),
+    /// The data is neither text nor a valid DER item.
+    #[error("this is neither text nor a complete certificate or revocation list in DER: is it truncated, or UTF-16?")]
+    Binary,
+}
+
+impl TrustFile {
+    /// Parses the content of a file, which may have no items.
+    pub fn parse(content: &[u8]) -> Result<TrustFile, TrustFileError> {
+        let (mut file, mut rest) = (TrustFile::default(), skip_padding(content));
+        let mut is_commented_out = false;
+        while !rest.is_empty() {
+            let after = if let Some(section) = rest.strip_prefix(BEGIN) {
+                file.read_section(section)
+            } else if let Some(after) = file.read_der(rest) {
+                Ok(after)
+            } else {
+                skip_comment(rest, &mut is_commented_out)
+            };
+
+            rest = skip_padding(after.map_err(|kind| {
+                let offset = content.len() - rest.len();
+                let line = content[..offset].split(|byte| *byte == b'\n').count();
+                TrustFileError { line, offset, kind }
+            })?);
+        }
+        Ok(file)
+    }
+
+    /// Reads the PEM section whose label starts `input`, and returns what follows it.
+    fn read_section<'a>(&mut self, input: &'a [u8]) -> Result<&'a [u8], ItemError> {
+        let label = &input[..find(input, DASHES).ok_or(ItemError::MissingEnd)?];
+        let rest = &input[label.len() + DASHES.len()..];
+        let (body, rest) = rest.split_at(find(rest, DASHES).ok_or(ItemError::MissingEnd)?);
+        let end = [END, label, DASHES].concat();
+        let rest = rest.strip_prefix(&end[..]).ok_or(ItemError::MissingEnd)?;
+
+        let unsupported = || ItemError::Unsupported(String::from_utf8_lossy(label).into_owned());
+        match label {
+            b"CERTIFICATE" | b"X509 CERTIFICATE" | b"X509 CRL" | b"CRL" => {
+                self.read_body(body).ok_or(ItemError::Damaged)?;
+            }
+            // OpenSSL may append trust settings, which can forbid the certificate's use.
+            b"TRUSTED CERTIFICATE" => self.read_body(body).ok_or_else(unsupported)?,
+            b"PKCS7" | b"CMS" => return Err(unsupported()),
+            _ => {}
+        }
+        Ok(rest)
+    }
+
+    /// Reads the base64 text of a section, which must consist of one or more DER items.
+    fn read_body(&mut self, body: &[u8]) -> Option<()> {
+        // rustls offers its base64 decoder only for whole sections.
+        let mut section = b"-----BEGIN CERTIFICATE-----\n".to_vec();
+        section.extend(body.iter().filter(|byte| !byte.is_ascii_whitespace()));
+        section.extend(b"\n-----END CERTIFICATE-----\n");
+        let der = CertificateDer::from_pem_slice(&section).ok()?;
+
+        let mut rest = self.read_der(&der)?;
+        while !rest.is_empty() {
+            rest = self.read_der(rest)?;
+        }
+        Some(())
+    }
+
+    /// Reads the certificate or list that starts `input`, and returns what follows it.
+    fn read_der<'a>(&mut self, input: &'a [u8]) -> Option<&'a [u8]> {
+        let (rest, _) = Any::from_der(input).ok()?;
+        let der = &input[..input.len() - rest.len()];
+        if is_certificate(der) {
+            self.certificates.push(der.to_vec().into());
+        } else {
+            self.lists.push(RevocationList::from_der(der)?);
+        }
+        Some(rest)
+    }
+}
+
+impl RevocationList {
+    fn from_der(der: &[u8]) -> Option<RevocationList> {
+        let (_, list) = CertificateRevocationList::from_der(der).ok()?;
+        let entries = list.iter_revoked_certificates();
+        let revoked = entries.map(|one| (one.raw_serial().to_vec(), one.revocation_date.timestamp()));
+        Some(RevocationList {
+            issuer: list.issuer().as_raw().to_vec(),
+            revoked: revoked.collect(),
+            der: der.to_vec(),
+        })
+    }
+
+    /// Returns whether this CA has signed the list. It is false for a signature algorithm that ring lacks.
+    pub fn is_signed_by(&self, ca: &X509Certificate<'_>) -> bool {
+        ca.subject().as_raw() == self.issuer
+            && CertificateRevocationList::from_der(&self.der)
+                .is_ok_and(|(_, list)| list.verify_signature(ca.public_key()).is_ok())
+    }
+}
+
+/// rustls accepts some CA certificates that x509-parser rejects, and the reverse.
+fn is_certificate(der: &[u8]) -> bool {
+    X509Certificate::from_der(der).is_ok() || RootCertStore::empty().add(der.into()).is_ok()
+}
+
+/// Skips white space, and what editors put at the start or the end of a file.
+fn skip_padding(mut input: &[u8]) -> &[u8] {
+    loop {
+        input = match input.trim_ascii_start() {
+            text if text.starts_with(BYTE_ORDER_MARK) => &text[BYTE_ORDER_MARK.len()..],
+            // One NUL ends a C string, whereas several are data that a crash has lost.
+            [0 | 0x1a, rest @ ..] if rest.first() != Some(&0) => rest,
+            text => return text,
+        };
+    }
+}
+
+/// Skips a line, unless it is the remainder of an item. `is_commented_out` tracks whether it is inside a section whose
+/// BEGIN line is a comment.
+fn skip_comment<'a>(input: &'a [u8], is_commented_out: &mut bool) -> Result<&'a [u8], ItemError> {
+    let length = input.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
+    let (line, rest) = input.split_at(length.unwrap_or(input.len()));
+
+    let is_binary = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    if matches!(line, [0x30, 0x81..=0x84, ..]) || line.iter().any(is_binary) {
+        return Err(ItemError::Binary);
+    }
+    if line.len() > DASHES.len() && BEGIN.starts_with(line) {
+        return Err(ItemError::MissingEnd);
+    }
+
+    // In base64, DER starts with "MI", and a PEM file that is still encoded for a Kubernetes Secret with "LS0t".
+    let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
+    let is_encoded = line.len() >= 64 && line.iter().all(is_base64);
+    let starts_item = is_encoded && (line.starts_with(b"MI") || line.starts_with(b"LS0t"));
+    if line.starts_with(END) || starts_item && !*is_commented_out {
+        return Err(ItemError::MissingBegin);
+    }
+
+    *is_commented_out = (*is_commented_out || find(line, BEGIN).is_some()) && find(line, END).is_none();
+    Ok(rest)
+}
+
+fn find(input: &[u8], pattern: &[u8]) -> Option<usize> {
+    input.windows(pattern.len()).position(|window| window == pattern)
+}
+
+#[cfg(test)]
+mod tests;
