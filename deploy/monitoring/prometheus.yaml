@@ -1,5 +1,5 @@
 # A Prometheus that scrapes all regions, with the configuration of `synod init` and the rules. The ConfigMap's command
-# is in docs/install/kubernetes.md. It has no Alertmanager, and its history is lost with its pod.
+# is in docs/install/monitoring.md. It has no Alertmanager, and its history is lost with its pod.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

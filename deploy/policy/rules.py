@@ -524,7 +524,7 @@ def restores_fit(region):
 
 @of_region
 def references_exist(region):
-    """Every referenced object is rendered, or created by hand as the README describes."""
+    """Every referenced object is rendered, or created by hand as docs/reference/kustomize.md describes."""
     named = {("ServiceAccount", region.pod["serviceAccountName"]), ("PriorityClass", region.pod["priorityClassName"])}
     named.add(("Service", region.statefulset["spec"]["serviceName"]))
     made = {certificate["spec"]["secretName"] for certificate in region.all("Certificate")}

@@ -77,11 +77,12 @@ found() {
     done
     mkdir acknowledged earlier
     ln -s "$(realpath "$earlier")" earlier/synod
-    follow deploy/README.md 'synod init' -e '/install/d' -e 's/ --survive zone//' -e 's/ap-northeast-1a$/& --node 10.3.0.2,ap-northeast-1,ap-northeast-1b/'
+    follow docs/install/machines.md 'synod init' -e 's/ --survive zone//' \
+        -e 's/ap-northeast-1a$/& --node 10.3.0.2,ap-northeast-1,ap-northeast-1b/'
     sed -i "/^\[listen\]/a keyspaces = \"$(IFS=,; echo "${ports[*]}")\"" example/n?/synod.toml
-    PATH=$PWD/earlier:$PATH follow deploy/README.md 'synod init' -e '/synod init/d' -e '/--node/d'
-    follow deploy/README.md SYNOD_BOOTSTRAP
-    follow deploy/README.md 'etcdctl put'
+    PATH=$PWD/earlier:$PATH follow docs/install/machines.md systemd/install
+    follow docs/install/machines.md SYNOD_BOOTSTRAP
+    follow docs/install/machines.md 'etcdctl put'
     follow docs/operating/status.md 'export SYNOD_ENDPOINTS'
     for name in "${keyspaces[@]:0:4}"; do
         follow docs/operating/keyspaces.md 'keyspace create' -e "s/orders --home eu-west-1/${name/=/ --home }/" -e 2q

@@ -30,9 +30,10 @@ from machines import run
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 # Each page continues with the cluster that the previous page left.
-TASKS = ["backup", "restore", "administration", "maintenance", "rolling-upgrades", "troubleshooting", "full-disk", "change-quorums", "join"]
-TASKS += ["add-node", "replace-node", "remove-node", "certificates"]
-PAGES = ["deploy/README.md", *(f"docs/operating/{task}.md" for task in TASKS)]
+TASKS = ["operating/backup", "operating/restore", "operating/status", "operating/restarts"]
+TASKS += ["outages/troubleshooting", "outages/full-disk", "operating/change-quorums"]
+TASKS += ["operating/add-node", "operating/replace-node", "operating/remove-node", "operating/certificates"]
+PAGES = ["docs/install/machines.md", *(f"docs/{task}.md" for task in TASKS)]
 DESK = "10.0.0.1"
 INSIDE = "SYNOD_HANDBOOK_INSIDE"
 # The timeout of the whole run, in seconds. Pages wait for nodes to become ready, however long that takes.

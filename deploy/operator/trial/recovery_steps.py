@@ -9,6 +9,7 @@ from rig.gateway import Object
 from world import OPERATOR, RESOURCES, Layout, World, block
 
 GUIDE = "docs/install/two-datacentres.md"
+CHART_MANUAL = "deploy/chart/README.md"
 LOST, SURVIVOR = "dc1", "dc2"
 TWO_SITES = Layout([LOST, SURVIVOR], machines=2)
 KEYSPACES = f"{RESOURCES}/default/synodkeyspaces"
@@ -55,7 +56,7 @@ def assert_operators_change_nothing(world: World) -> None:
 def install_two_sites(world: World) -> str:
     for site in world.regions:
         world.shell(f"kubectl --context {site} label nodes --all synod.dev/dedicated=true")
-    world.shell(block("cat >sites.yaml", GUIDE).replace("\nEND\n", "\noperator: true\nsettings: {listen: {domain: synod.example}}\nEND\n"))
+    world.shell(block("cat >sites.yaml", CHART_MANUAL).replace("\nEND\n", "\noperator: true\nsettings: {listen: {domain: synod.example}}\nEND\n"))
     for site in world.regions:
         world.shell(f"helm --kube-context {site} -n synod install synod-operator deploy/operator/chart --set image={OPERATOR}")
     cluster = {"regions": [{"name": site, "nodes": 2} for site in world.regions], "quorums": {"system": "majority"}}

@@ -48,7 +48,8 @@ def record_outages(world: World) -> Iterator[set[frozenset[str]]]:
 
 
 def make_certificates(world: World) -> None:
-    world.shell("synod certs ca --dir certs --cluster example\n" + block("number=0", "deploy/README.md"))
+    issue_certificates = block("number=0", "docs/reference/kustomize.md")
+    world.shell("synod certs ca --dir certs --cluster example\n" + issue_certificates)
 
 
 def install(world: World) -> str:

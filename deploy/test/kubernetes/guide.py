@@ -15,6 +15,7 @@ from rig.polling import Poller
 from rig.repository import ROOT, manual
 
 PAGE = "docs/install/kubernetes.md"
+MONITORING_PAGE = "docs/install/monitoring.md"
 REGIONS = ["us-east-1", "eu-west-1", "ap-northeast-1"]
 MACHINES = 3
 # The guide cuts off the first region, and runs Prometheus in the second.
@@ -33,13 +34,13 @@ class Regions:
         for client in self.clients.values():
             client.has_tls = True
 
-    def follow(self, words: str) -> str:
+    def follow(self, words: str, page: str = PAGE) -> str:
         """Runs the guide's block with these words. Its output must have the lines of the text block that follows it."""
-        commands = manual(PAGE, words)
+        commands = manual(page, words)
         output = self.administrator.shell(f"export SSL_CERT_FILE=$CLUSTER_STATE/pki/ca.crt\n{commands}")
         with (self.administrator.directory / "guide.log").open("a") as log:
             print(commands, output, sep="\n", file=log)
-        expected = re.search(re.escape(commands) + r"```\n\n```text\n(.*?)```", (ROOT / PAGE).read_text(), re.DOTALL)
+        expected = re.search(re.escape(commands) + r"```\n\n```text\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
         check_output(expected[1] if expected else "", output)
         return output
 
@@ -117,7 +118,7 @@ def write(regions: Regions) -> None:
 
 
 def monitor(regions: Regions) -> None:
-    regions.follow("synod-prometheus")
+    regions.follow("synod-prometheus", MONITORING_PAGE)
     nodes = 'count by (region) (group by (region, node) (up{job="synod",cluster="shop"} == 1))'
     wait_for("Prometheus scrapes three nodes in each region", lambda: regions.query(nodes) == [3, 3, 3])
     overview = regions.overview()

@@ -157,7 +157,7 @@ def reinstall(harness: Harness) -> None:
 
 def delete_namespace(harness: Harness) -> None:
     """First as documented for the default grace period, then with a single command for a disposable cluster."""
-    wait_until_stopped(harness, manual("deploy/README.md", "delete namespace"))
+    wait_until_stopped(harness, manual("docs/reference/kustomize.md", "delete namespace"))
     harness.shell(manual(CHART_MANUAL, "--create-namespace").replace("--create-namespace", "--create-namespace --set terminationGracePeriodSeconds=60"))
     wait_until_stopped(harness, "kubectl delete namespace synod")
 
