@@ -113,10 +113,11 @@ impl EtcdClient {
         })
     }
 
-    /// Adds a member. The connection is opened on the first request.
+    /// Adds a member, and resolves its name. The connection is opened on the first request.
     pub(super) fn add(&mut self, url: &str) -> Result<(), ConnectError> {
         let _within = self.runtime.enter();
         let server = Connector::new(url, &self.trust, self.timeout())?;
+        self.runtime.block_on(server.wait_for_lookup());
         let (url, channel) = (url.to_owned(), server.channel()?);
         self.members.push(EtcdMember { url, server, channel });
         Ok(())

@@ -92,7 +92,7 @@ use tokio::sync::mpsc;
 
 pub use call::{CallPath, IncomingCall, PeerCallError};
 pub use detour::links::{Link, LinkState};
-pub use dialer::{DialError, DialFailure, PathFault};
+pub use dialer::{ATTEMPT_DELAY, DialError, DialFailure, PathFault, Resolver};
 pub use error::{CredentialsError, InvalidSettingError, TransportError};
 pub use handle::Transport;
 pub use identity::{Identity, IdentityError};

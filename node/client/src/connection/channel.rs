@@ -25,7 +25,7 @@ pub async fn channel(endpoint: &str, timeout: Duration) -> Result<AuthenticatedC
 pub(super) async fn connect(endpoint: &str, timeout: Duration) -> Result<Channel, ChannelError> {
     let endpoint: Endpoint = endpoint.parse()?;
     let connector = Connector::for_node(&endpoint, timeout);
-    let builder = connector.channel_builder()?.connect_timeout(timeout);
+    let builder = connector.channel_builder()?;
     let connected = builder.connect_with_connector(connector).await;
     connected.map_err(|error| ChannelError::Connect {
         endpoint: endpoint.to_string(),

@@ -2,7 +2,7 @@
 
 use std::error::Error;
 use std::fmt;
-use std::io;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::str::FromStr;
@@ -12,13 +12,15 @@ use std::time::Duration;
 use http::{Request, Uri, header};
 use hyper_util::rt::TokioIo;
 use rustls_pki_types::ServerName;
-use tokio::net::{TcpStream, UnixStream, lookup_host};
+use tokio::net::UnixStream;
 use tokio_rustls::TlsConnector;
 use tonic::codegen::Service;
 use tonic::transport::Channel;
 
 use super::http1::{self, HttpError};
-use super::{ALPN_HTTP2, AsyncStream, ConnectError, Endpoint, EndpointError, TlsConfigError, TlsOptions, tls_options};
+use super::{
+    ALPN_HTTP2, AsyncStream, ConnectError, Endpoint, EndpointError, TlsConfigError, TlsOptions, tcp, tls_options,
+};
 
 /// The HTTP/2 flow-control window of one stream, in bytes.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
@@ -78,7 +80,7 @@ pub struct Connector {
 
 impl Connector {
     /// Validates the endpoint and the files of `trust`, without connecting. `timeout` applies to each step of a
-    /// connection attempt.
+    /// connection attempt after the DNS lookup, which has its own.
     pub fn new(endpoint: &str, trust: &TlsOptions, timeout: Duration) -> Result<Connector, ConnectError> {
         let address: ServerAddress = endpoint.parse()?;
         trust.config_for(&address.endpoint, &[])?;
@@ -147,42 +149,40 @@ impl Connector {
         Ok((response.status(), String::from_utf8_lossy(&body).into_owned()))
     }
 
+    /// Waits for a lookup of the host name. Afterwards, a short timeout around a call is not used up by DNS.
+    pub async fn wait_for_lookup(&self) {
+        if self.address.socket.is_none() {
+            // A connection attempt reports the error.
+            let _ = tcp::resolve(&self.address.endpoint).await;
+        }
+    }
+
     /// Opens a connection. If it uses TLS, the handshake offers the ALPN `protocols`.
     pub async fn dial(&self, protocols: &[&[u8]]) -> Result<Box<dyn AsyncStream>, ConnectError> {
+        Ok(self.dial_with_address(protocols).await?.0)
+    }
+
+    /// Like [`Connector::dial`], and also returns the address that has accepted, unless it is a Unix socket.
+    pub(crate) async fn dial_with_address(
+        &self,
+        protocols: &[&[u8]],
+    ) -> Result<(Box<dyn AsyncStream>, Option<SocketAddr>), ConnectError> {
         let config = self.trust.config_for(&self.address.endpoint, protocols)?;
-        let stream: Box<dyn AsyncStream> = match &self.address.socket {
-            Some(path) => Box::new(self.with_timeout(UnixStream::connect(path)).await?),
-            None => Box::new(self.connect_tcp().await?),
+        let (stream, address): (Box<dyn AsyncStream>, _) = if let Some(path) = &self.address.socket {
+            let stream = ConnectError::within(self.timeout, UnixStream::connect(path)).await?;
+            (Box::new(stream), None)
+        } else {
+            let (stream, address) = tcp::connect(&self.address.endpoint, self.timeout).await?;
+            (Box::new(stream), Some(address))
         };
-        let Some(config) = config else { return Ok(stream) };
+        let Some(config) = config else {
+            return Ok((stream, address));
+        };
+
         let name = ServerName::try_from(self.address.endpoint.host.clone());
         let name = name.map_err(|_| TlsConfigError::InvalidServerName)?;
         let handshake = TlsConnector::from(config).connect(name, stream);
-        Ok(Box::new(self.with_timeout(handshake).await?))
-    }
-
-    /// Tries each address of the host in turn.
-    async fn connect_tcp(&self) -> Result<TcpStream, ConnectError> {
-        let Endpoint { host, port, .. } = &self.address.endpoint;
-        let mut result = Err(ConnectError::Network("the host name has no address".to_owned()));
-        for address in self.with_timeout(lookup_host((host.as_str(), *port))).await? {
-            let connecting = async {
-                let stream = TcpStream::connect(address).await?;
-                stream.set_nodelay(true).map(|()| stream)
-            };
-            result = self.with_timeout(connecting).await;
-            if result.is_ok() {
-                break;
-            }
-        }
-        result
-    }
-
-    async fn with_timeout<T>(&self, operation: impl Future<Output = io::Result<T>>) -> Result<T, ConnectError> {
-        match tokio::time::timeout(self.timeout, operation).await {
-            Ok(result) => result.map_err(|error| ConnectError::from_io(&error, self.timeout)),
-            Err(_) => Err(ConnectError::Timeout(self.timeout)),
-        }
+        Ok((Box::new(ConnectError::within(self.timeout, handshake).await?), address))
     }
 }
 

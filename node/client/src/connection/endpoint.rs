@@ -1,7 +1,7 @@
 //! Parses and prints the address of a node.
 
 use std::fmt;
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::IpAddr;
 use std::str::FromStr;
 
 use super::EndpointError;
@@ -24,19 +24,6 @@ impl Endpoint {
             address.is_loopback()
         });
         here && self.encrypted.is_none()
-    }
-
-    /// Replaces the host name by its IP address if that is a loopback address. A node that accepts changes only from
-    /// its own machine rejects host names, to prevent DNS rebinding attacks.
-    #[must_use]
-    pub fn resolve_loopback(&self) -> Endpoint {
-        let addresses = (self.host.as_str(), self.port).to_socket_addrs();
-        let first = addresses.ok().and_then(|mut addresses| addresses.next());
-        let mut endpoint = self.clone();
-        if let Some(address) = first.filter(|address| address.ip().is_loopback()) {
-            endpoint.host = address.ip().to_string();
-        }
-        endpoint
     }
 }
 
@@ -115,23 +102,18 @@ mod tests {
     }
 
     #[test]
-    fn only_loopback_names_are_resolved() {
-        for (text, called, here) in [
-            ("127.0.0.1:7480", "127.0.0.1:7480", true),
-            ("[::1]:7480", "[::1]:7480", true),
-            ("http://127.0.0.1:7480", "127.0.0.1:7480", false),
-            ("https://127.0.0.1:7480", "127.0.0.1:7480", false),
-            ("192.0.2.1:7480", "192.0.2.1:7480", false),
+    fn only_loopback_addresses_without_a_scheme_are_local() {
+        for (text, is_local) in [
+            ("127.0.0.1:7480", true),
+            ("[::1]:7480", true),
+            ("localhost:7480", true),
+            ("http://127.0.0.1:7480", false),
+            ("https://127.0.0.1:7480", false),
+            ("192.0.2.1:7480", false),
         ] {
             let endpoint: Endpoint = text.parse().expect(text);
-            assert_eq!(
-                (endpoint.resolve_loopback().to_string().as_str(), endpoint.is_local()),
-                (called, here),
-                "{text}"
-            );
+            assert_eq!(endpoint.is_local(), is_local, "{text}");
         }
-        let local: Endpoint = "localhost:7480".parse().expect("a name");
-        assert!(local.is_local() && local.resolve_loopback().host.parse::<IpAddr>().is_ok());
     }
 
     #[test]

@@ -54,6 +54,17 @@ impl ConnectError {
         }
     }
 
+    /// Runs `operation` with a timeout, and classifies its error.
+    pub(super) async fn within<T>(
+        timeout: Duration,
+        operation: impl Future<Output = io::Result<T>>,
+    ) -> Result<T, ConnectError> {
+        match tokio::time::timeout(timeout, operation).await {
+            Ok(result) => result.map_err(|error| ConnectError::from_io(&error, timeout)),
+            Err(_) => Err(ConnectError::Timeout(timeout)),
+        }
+    }
+
     /// Returns the first `ConnectError` in the source chain of `error`.
     #[must_use]
     pub fn find<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e ConnectError> {

@@ -16,6 +16,7 @@ mod error;
 pub mod http1;
 pub mod login;
 mod p521;
+mod tcp;
 mod tls_options;
 mod verifier;
 

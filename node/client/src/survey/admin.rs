@@ -305,7 +305,7 @@ pub fn download<E: From<RequestError>>(
 struct AdminRequest<'a> {
     node: Endpoint,
     request: Request<String>,
-    certificate: Option<&'a ClientCertificate>,
+    credentials: Option<&'a AdminCredentials>,
     timeout: Duration,
 }
 
@@ -327,11 +327,10 @@ impl<'a> AdminRequest<'a> {
     ) -> Result<AdminRequest<'a>, RequestError> {
         let (node, keyspace) = split_keyspace(endpoint);
         let node: Endpoint = node.parse()?;
-        let host = credentials.map_or_else(|| node.clone(), |_| node.resolve_loopback());
         let mut request = Request::builder()
             .method(method)
             .uri(format!("{keyspace}{path}"))
-            .header(header::HOST, host.to_string());
+            .header(header::HOST, node.to_string());
         if let Some(file) = credentials.and_then(|credentials| credentials.token_file.as_ref()) {
             request = request.header(header::AUTHORIZATION, format!("Bearer {}", token::read(file)?));
         }
@@ -344,7 +343,7 @@ impl<'a> AdminRequest<'a> {
         Ok(AdminRequest {
             node,
             request: request.map_err(RequestError::InvalidRequest)?,
-            certificate: credentials.and_then(|credentials| credentials.shown.as_ref()),
+            credentials,
             timeout,
         })
     }
@@ -379,7 +378,8 @@ impl<'a> AdminRequest<'a> {
             AdminResponse::Failure(TextResponse { code: 400, body, .. })
                 if self.node.is_local() && body.contains(TLS_REQUIRED_MESSAGE) =>
             {
-                self.send_with(&connector.with_tls(TlsOptions::for_loopback(self.certificate)))
+                let certificate = self.credentials.and_then(|credentials| credentials.shown.as_ref());
+                self.send_with(&connector.with_tls(TlsOptions::for_loopback(certificate)))
                     .await
             }
             outcome => Ok(outcome),
@@ -387,14 +387,21 @@ impl<'a> AdminRequest<'a> {
     }
 
     async fn send_with(&self, connector: &Connector) -> Result<AdminResponse, RequestError> {
-        let stream = connector.dial(&[]).await.map_err(|cause| RequestError::Connect {
+        let connected = connector.dial_with_address(&[]).await;
+        let (stream, address) = connected.map_err(|cause| RequestError::Connect {
             endpoint: self.node.to_string(),
             cause,
         })?;
+
+        // A node that accepts changes only from its own machine rejects host names, to prevent DNS rebinding attacks.
+        let mut request = self.request.clone();
+        if let Some(address) = address.filter(|address| address.ip().is_loopback() && self.credentials.is_some()) {
+            let host = header::HeaderValue::try_from(address.to_string()).expect("an address is ASCII");
+            request.headers_mut().insert(header::HOST, host);
+        }
+
         let failed = |cause| RequestError::transport(&self.node, cause);
-        let response = http1::send(stream, self.request.clone(), self.timeout)
-            .await
-            .map_err(failed)?;
+        let response = http1::send(stream, request, self.timeout).await.map_err(failed)?;
         Ok(match response.status() {
             200 => AdminResponse::Success(Box::new(response)),
             _ => AdminResponse::Failure(TextResponse::read(response).await.map_err(failed)?),
@@ -405,11 +412,7 @@ impl<'a> AdminRequest<'a> {
 /// Runs `future` to completion on a temporary runtime.
 fn block_on<T>(future: impl Future<Output = T>) -> Result<T, RequestError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(RequestError::Runtime)?;
-    let output = runtime.block_on(future);
-    // Dropping the runtime would wait for a DNS lookup that has timed out.
-    runtime.shutdown_background();
-    Ok(output)
+    Ok(runtime.map_err(RequestError::Runtime)?.block_on(future))
 }
 
 #[cfg(test)]

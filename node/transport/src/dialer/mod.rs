@@ -31,14 +31,11 @@ use crate::quic::{self, PacketOrdering};
 use crate::{CongestionControl, PeerAddress, Transport};
 pub use error::{DialError, DialFailure};
 pub use path_probe::PathFault;
-use resolver::{Lookup, Resolver};
+pub use resolver::Resolver;
+use resolver::{LOOKUP_HEAD_START, LOOKUP_TIMEOUT, Lookup};
 
 /// How long an attempt runs alone before the next address is tried too.
-const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
-/// How long a dial waits for a lookup before it tries the addresses that it already knows.
-const LOOKUP_HEAD_START: Duration = Duration::from_millis(200);
-/// How long a dial waits for a lookup if it knows no address. A resolver spends 5 s on each name server that is down.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
+pub const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// How often a dial checks for new routes and addresses.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the source address of an inbound connection is tried after the handshake, if that connection has ended.
