@@ -28,7 +28,7 @@ use crate::reads::budget::ResponseBudget;
 use crate::reads::range_encoder;
 use crate::services::auth::{AuthGuard, has_token};
 use crate::services::client_url::RequestHost;
-use crate::services::sampling::SampledKv;
+use crate::services::sampling::{SampledCall, SampledKv};
 
 /// How far tonic's message limit exceeds the maximum request size. With this margin, a request that is slightly too
 /// large gets etcd's error instead of tonic's.
@@ -45,7 +45,7 @@ pub(crate) fn max_message_bytes(limits: RequestLimits) -> usize {
 /// Selects the gRPC service by the path prefix. A few string comparisons are cheaper than a general-purpose router.
 #[derive(Clone)]
 pub(crate) struct ServiceRouter {
-    pub(super) api: Api,
+    pub(super) api: Arc<Api>,
     unguarded: Services<Api>,
     /// The services that are used while authentication is enabled.
     guarded: Services<AuthGuard>,
@@ -59,7 +59,7 @@ pub(crate) struct ServiceRouter {
 #[derive(Clone)]
 struct Services<A> {
     /// The handler that `kv` wraps. The fast path calls this handler directly.
-    handler: Arc<SampledKv<A>>,
+    handler: Arc<A>,
     kv: KvServer<SampledKv<A>>,
     lease: LeaseServer<A>,
     watch: WatchServer<A>,
@@ -80,22 +80,27 @@ impl ServiceRouter {
     pub(crate) fn new(api: Api) -> ServiceRouter {
         let largest = api.inner.limits.max_request_bytes + MESSAGE_LIMIT_MARGIN;
         ServiceRouter {
-            unguarded: Services::new(api.clone(), &api, largest),
-            guarded: Services::new(api.guarded(), &api, largest),
+            unguarded: Services::new(api.clone(), largest),
+            guarded: Services::new(api.guarded(), largest),
             auth: AuthServer::new(api.guarded()).accept_compressed(Gzip),
             cluster: ClusterServer::new(api.guarded()).accept_compressed(Gzip),
             maintenance: MaintenanceServer::new(api.guarded()).accept_compressed(Gzip),
-            api,
+            api: Arc::new(api),
         }
+    }
+
+    /// Counts a call that has failed before it could be passed to this router.
+    pub(crate) fn record_rejection(&self, headers: &HeaderMap) {
+        SampledCall::new(self.api.clone(), headers).finish(true);
     }
 }
 
 impl<A: Kv + Lease + Watch + Lock + Election + Clone> Services<A> {
-    fn new(service: A, api: &Api, largest: usize) -> Services<A> {
+    fn new(service: A, largest: usize) -> Services<A> {
         // tonic decompresses requests. Responses are compressed by the `compression` module.
-        let handler = Arc::new(SampledKv::new(service.clone(), api.clone()));
+        let handler = Arc::new(service.clone());
         Services {
-            kv: KvServer::from_arc(handler.clone())
+            kv: KvServer::new(SampledKv(service.clone()))
                 .accept_compressed(Gzip)
                 .max_decoding_message_size(largest)
                 .max_encoding_message_size(usize::MAX),
@@ -143,6 +148,18 @@ impl ServiceRouter {
     where
         B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
     {
+        let sampled = SampledCall::new(self.api.clone(), request.headers());
+        if request.uri().path().starts_with("/etcdserverpb.KV/") {
+            sampled.attach_to(&mut request);
+            return self.admit_and_call(request);
+        }
+        sampled.finish_with(self.admit_and_call(request))
+    }
+
+    fn admit_and_call<B>(&self, mut request: http::Request<B>) -> BoxFuture<http::Response<Body>, Infallible>
+    where
+        B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
+    {
         let Some(held) = self.api.admission_delay(request.uri().path(), request.headers()) else {
             return self.call_now(request);
         };
@@ -164,9 +181,6 @@ impl ServiceRouter {
     {
         let path = request.uri().path();
         let parent = trace_parent(request.headers());
-        // KV calls are counted after they are decoded, together with their keys.
-        let is_sampled = !path.starts_with("/etcdserverpb.KV/") && self.api.traffic().is_active();
-        let sampled = is_sampled.then(|| self.api.start_sampled_call(request.headers()));
         let call = if path.starts_with("/etcdserverpb.Auth/") {
             self.auth.clone().call(request)
         } else if path.starts_with("/etcdserverpb.Cluster/") {
@@ -178,39 +192,38 @@ impl ServiceRouter {
         } else {
             self.unguarded.call(request)
         };
-        let call = match sampled {
-            Some(sampled) => sampled.finish_with(call),
-            None => call,
-        };
         with_trace_parent(parent, call)
     }
 
     /// Handles a KV call whose message the fast path has already decoded.
     pub(crate) fn call_kv(&self, mut request: Request<Message>) -> KvReplyFuture {
+        let mut sampled = SampledCall::new(self.api.clone(), request.metadata().as_ref());
+        request.get_ref().describe_to(&mut sampled);
+
         let Some(held) = self
             .api
             .admission_delay(request.get_ref().path(), request.metadata().as_ref())
         else {
-            return self.call_kv_now(request);
+            return self.call_kv_now(request, sampled);
         };
         let this = self.clone();
         Box::pin(async move {
             match held.await {
                 Ok(delay) => {
                     request.extensions_mut().insert(delay);
-                    this.call_kv_now(request).await
+                    this.call_kv_now(request, sampled).await
                 }
                 Err(status) => KvReply::from_error(status, request.get_ref().is_write()),
             }
         })
     }
 
-    fn call_kv_now(&self, request: Request<Message>) -> KvReplyFuture {
+    fn call_kv_now(&self, request: Request<Message>, sampled: SampledCall) -> KvReplyFuture {
         let parent = trace_parent(request.metadata().as_ref());
         let call: KvReplyFuture = if self.api.is_auth_enabled() || has_token(request.metadata().as_ref()) {
-            Box::pin(call::handle(self.guarded.handler.clone(), request))
+            Box::pin(call::handle(self.guarded.handler.clone(), request, Some(sampled)))
         } else {
-            Box::pin(call::handle(self.unguarded.handler.clone(), request))
+            Box::pin(call::handle(self.unguarded.handler.clone(), request, Some(sampled)))
         };
         with_trace_parent(parent, call)
     }

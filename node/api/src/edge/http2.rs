@@ -72,6 +72,7 @@ impl KvService for Http2Service {
             Err(refusal) => return refuse(refusal.into_kv_status(&message)),
         };
         if deadline::is_expired(&call.metadata) {
+            served.grpc.record_rejection(&call.metadata);
             return refuse(deadline_exceeded());
         }
         let mut extensions = Extensions::new();
@@ -116,6 +117,7 @@ impl Http2Service {
     /// Handles a gRPC call that hyper has read.
     fn handle_grpc(&self, calls: &ServiceRouter, mut request: http::Request<Incoming>) -> ResponseFuture {
         if deadline::is_expired(request.headers()) {
+            calls.record_rejection(request.headers());
             return ResponseFuture::error(deadline_exceeded());
         }
         let window = self.windows.window_of(request.headers_mut());

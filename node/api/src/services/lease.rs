@@ -73,19 +73,16 @@ impl Lease for Api {
         let needs_leader = needs_leader(request.metadata());
         let client = self.client_id(request.metadata().as_ref());
         let (_, requests) = self.admit(request)?;
-        let api = self.clone();
+        let api = Arc::new(self.clone());
         let open = self.inner.metrics.streams().keep_alive();
         let responses = requests.map(move |request| {
             // Capture the metrics guard, so that the stream is counted as open until it is dropped.
             let _open = &open;
             let (api, auth) = (api.clone(), auth.clone());
-            let sampler = api.traffic();
-            let sampled = (sampler.is_active()).then(|| Box::new(SampledCall::new(sampler.clone(), client.clone())));
+            let sampled = SampledCall::in_stream(api.clone(), client.clone());
             async move {
                 let response = api.keep_alive(&auth, request?.id).await;
-                if let Some(sampled) = sampled {
-                    sampled.finish(response.is_err());
-                }
+                sampled.finish(response.is_err());
                 response
             }
         });

@@ -1,7 +1,7 @@
 //! Counts the requests and watches of one keyspace by client and by prefix, while a sample is running.
 //!
-//! Without a sample, a request only checks [`TrafficSampler::is_active`]. Watches outlast samples, so their streams
-//! always keep a [`WatchList`].
+//! Without a sample, an ending request only checks [`TrafficSampler::is_active`]. Watches outlast samples, so their
+//! streams always keep a [`WatchList`].
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

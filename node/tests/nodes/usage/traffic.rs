@@ -4,7 +4,7 @@ use futures_util::{StreamExt, stream};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchRequest};
+use proto::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest, WatchRequest};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -122,6 +122,57 @@ async fn requests_bytes_errors_and_watches_of_all_nodes_are_counted() {
         "{text}"
     );
     assert!(!first.get("/metrics").await.expect("metrics").contains("written/"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_count_once_if_they_began_before_the_sample_or_are_rejected_unread() {
+    let mut cluster = Cluster::start(2, "majority").await;
+    write(&cluster.members[0], "ready", 1).await;
+    cluster.members[1].kill();
+    let node = &cluster.members[0];
+    let sized_put = |key: &'static str, bytes| PutRequest {
+        key: key.into(),
+        value: vec![0; bytes].into(),
+        ..PutRequest::default()
+    };
+
+    // The attempt is repeated if the machine is too slow for the requests to end in the sample.
+    let exact_sample = cluster.until("a sample with exactly these requests", async || {
+        let mut kv = KvClient::new(node.channel());
+        let mut slow_kv = kv.clone();
+        // Without a quorum, this waits until it is cancelled.
+        let slow = tokio::spawn(async move { slow_kv.put(sized_put("slow/1", 1000)).await });
+        tokio::task::yield_now().await;
+        kv.range(RangeRequest {
+            key: "ready".into(),
+            serializable: true,
+            ..RangeRequest::default()
+        })
+        .await
+        .ok();
+
+        let (code, mut connection) = begin_request(node, "/v1/traffic?duration_ms=2000").await;
+        slow.abort();
+        kv.put(sized_put("oversized/1", 8 << 20)).await.expect_err("too large");
+        http_request(node.clients, "POST /v3/kv/put", &[], "not JSON").await;
+        let mut line = String::new();
+        while code == "200" && !line.contains("\"total\"") {
+            line.clear();
+            assert_ne!(connection.read_line(&mut line).await.expect("a line"), 0);
+        }
+        let line: Value = serde_json::from_str(&line).ok()?;
+        let report = line["report"].clone();
+        (count(&report["total"], "requests") == 3).then_some(report)
+    });
+    let report = exact_sample.await;
+    assert_eq!(count(&report["total"], "errors"), 3, "{report}");
+    assert_eq!(
+        count(find(&report["prefixes"], "slow/"), "received_bytes") / 1000,
+        1,
+        "{report}"
+    );
+    assert_eq!(report["clients"][0]["address"], "127.0.0.1", "{report}");
+    assert_eq!(rows(&report["clients"]).len(), 1, "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

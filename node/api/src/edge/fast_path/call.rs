@@ -14,6 +14,7 @@ use crate::error::into_write_status;
 use crate::reads::budget::UnsentResponse;
 use crate::reads::encoded_body::eviction_status;
 use crate::reads::range_encoder::take_encoded;
+use crate::services::sampling::{SampledCall, first_key};
 
 /// The length of gRPC's message prefix: a compression flag and the message length.
 const PREFIX_LEN: usize = 5;
@@ -49,6 +50,16 @@ impl Message {
     /// Returns whether etcd's Go client treats the call as a write, which it does for every transaction.
     pub(crate) fn is_write(&self) -> bool {
         !matches!(self, Message::Range(_))
+    }
+
+    /// Sets the key and the size of the call in `sampled`.
+    pub(crate) fn describe_to(&self, sampled: &mut SampledCall) {
+        match self {
+            Message::Range(range) => sampled.on_request(Some(&range.key), range.encoded_len()),
+            Message::Put(put) => sampled.on_request(Some(&put.key), put.encoded_len()),
+            Message::DeleteRange(range) => sampled.on_request(Some(&range.key), range.encoded_len()),
+            Message::Txn(txn) => sampled.on_request(first_key(txn), txn.encoded_len()),
+        }
     }
 
     /// Decodes a request body. Returns `None` unless it is one complete, uncompressed and valid message.
@@ -94,25 +105,37 @@ pub(crate) trait KvService {
 }
 
 /// Passes a request to the KV handler and encodes the result.
-pub(crate) async fn handle(handler: Arc<impl Kv>, request: Request<Message>) -> KvReply {
+pub(crate) async fn handle(handler: Arc<impl Kv>, request: Request<Message>, sampled: Option<SampledCall>) -> KvReply {
     let (metadata, extensions, message) = request.into_parts();
     let is_write = message.is_write();
     let answered = match message {
         Message::Range(message) => {
             let request = Request::from_parts(metadata, extensions, message);
-            handler.range(request).await.and_then(encode_response)
+            handler
+                .range(request)
+                .await
+                .and_then(|response| encode_response(response, sampled))
         }
         Message::Put(message) => {
             let request = Request::from_parts(metadata, extensions, message);
-            handler.put(request).await.and_then(encode_response)
+            handler
+                .put(request)
+                .await
+                .and_then(|response| encode_response(response, sampled))
         }
         Message::DeleteRange(message) => {
             let request = Request::from_parts(metadata, extensions, message);
-            handler.delete_range(request).await.and_then(encode_response)
+            handler
+                .delete_range(request)
+                .await
+                .and_then(|response| encode_response(response, sampled))
         }
         Message::Txn(message) => {
             let request = Request::from_parts(metadata, extensions, message);
-            handler.txn(request).await.and_then(encode_response)
+            handler
+                .txn(request)
+                .await
+                .and_then(|response| encode_response(response, sampled))
         }
     };
     answered.unwrap_or_else(|error| KvReply::from_error(error, is_write))
@@ -126,7 +149,13 @@ pub(super) fn resume(response: Arc<UnsentResponse>) -> KvReplyFuture {
     })
 }
 
-fn encode_response(mut response: Response<impl prost::Message>) -> Result<KvReply, Status> {
+fn encode_response(
+    mut response: Response<impl prost::Message>,
+    sampled: Option<SampledCall>,
+) -> Result<KvReply, Status> {
+    if let Some(sampled) = sampled {
+        sampled.finish_message(&response);
+    }
     if let Some(unsent) = take_encoded(&mut response) {
         return Ok(KvReply::Chunked(unsent));
     }

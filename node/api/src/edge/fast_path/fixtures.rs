@@ -178,7 +178,7 @@ impl KvService for CountingService {
         self.fast.fetch_add(1, Ordering::Relaxed);
         let metadata = tonic::metadata::MetadataMap::from_headers(call.metadata.clone());
         let request = Request::from_parts(metadata, http::Extensions::new(), message);
-        Box::pin(call::handle(self.echo.clone(), request))
+        Box::pin(call::handle(self.echo.clone(), request, None))
     }
 }
 

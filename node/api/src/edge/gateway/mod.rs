@@ -87,7 +87,8 @@ async fn handle(State(calls): State<ServiceRouter>, Path(path): Path<String>, re
 
 async fn translate(calls: &ServiceRouter, call: &str, head: &Parts, body: Body) -> Result<Response, Status> {
     let method = method(call).ok_or_else(|| Status::unimplemented(format!("synod: {call} is not served yet")))?;
-    let (body, reservation) = read_requests(calls, &method, head, body).await?;
+    let requests = read_requests(calls, &method, head, body).await;
+    let (body, reservation) = requests.inspect_err(|_| calls.record_rejection(&head.headers))?;
     let output = head.extensions.get::<RawOutput>();
 
     let mut request = request(call, &head.headers, body)?;

@@ -131,7 +131,10 @@ async fn forward(
         };
         match frames(&message, method) {
             Ok(frames) => Body::from(frames),
-            Err(status) => return close_with_error(socket, &status).await,
+            Err(status) => {
+                calls.record_rejection(request.headers());
+                return close_with_error(socket, &status).await;
+            }
         }
     };
 
