@@ -58,11 +58,10 @@ pub(crate) fn report_votes(logs: &ClusterLogs, node: NodeId, query: VoteQuery) -
 /// Advances the marker's epoch, and sends it to `progress`, until this node has had a vote. Then removes the marker.
 pub(super) async fn maintain(logs: ClusterLogs, data_dir: PathBuf, me: MemberId, progress: watch::Sender<Epoch>) {
     let file = data_dir.join(FILE_NAME);
-    let mut checked = match std::fs::read_to_string(&file).map(|text| parse(&text)) {
-        Ok(Some(epoch)) => epoch,
-        Ok(None) => find_upgrade_epoch(&logs, me).await,
-        Err(error) if error.kind() == ErrorKind::NotFound => return,
-        Err(error) => return warn!(%error, file = %file.display(), "failed to read the promotion marker"),
+    let Some(text) = read(&file).await else { return };
+    let mut checked = match parse(&text) {
+        Some(epoch) => epoch,
+        None => find_upgrade_epoch(&logs, me).await,
     };
 
     let mut pause = MIN_RETRY_INTERVAL;
@@ -84,6 +83,23 @@ pub(super) async fn maintain(logs: ClusterLogs, data_dir: PathBuf, me: MemberId,
         } else {
             await_other_epoch(&logs, newest).await;
         }
+    }
+}
+
+/// Returns the text of the marker, or `None` if there is none. Retries after any other error.
+async fn read(file: &Path) -> Option<String> {
+    let (mut pause, mut logged) = (MIN_RETRY_INTERVAL, None);
+    loop {
+        let error = match std::fs::read_to_string(file) {
+            Ok(text) => return Some(text),
+            Err(error) if error.kind() == ErrorKind::NotFound => return None,
+            Err(error) => error,
+        };
+        if logged.replace(error.kind()) != Some(error.kind()) {
+            warn!(%error, file = %file.display(), "failed to read the promotion marker; retrying");
+        }
+        sleep(pause).await;
+        pause = (pause * 2).min(MAX_RETRY_INTERVAL);
     }
 }
 
@@ -169,5 +185,26 @@ fn remove(file: &Path) {
             file = %file.display(),
             "promoted to voter, but failed to remove the marker file; remove it manually"
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_marker_is_read_again_after_an_error() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join(FILE_NAME);
+        assert_eq!(read(&file).await, None);
+
+        std::fs::create_dir(&file).unwrap();
+        let repair = async {
+            sleep(MAX_RETRY_INTERVAL).await;
+            std::fs::remove_dir(&file).unwrap();
+            write(directory.path(), Epoch(7)).unwrap();
+        };
+        let (text, ()) = tokio::join!(read(&file), repair);
+        assert_eq!(parse(&text.unwrap()), Some(Epoch(7)));
     }
 }
