@@ -2,6 +2,7 @@
 
 mod continuous_backup;
 mod learners;
+mod node_row;
 mod placement;
 mod remedies;
 mod verdict;
@@ -20,10 +21,10 @@ use quorum::Configuration;
 use quorum::goal::find_improvement;
 use quorum::latency::RoundTrips;
 use serde_json::{Value, json};
-use status::{Abstention, MemoryStatus, NodeStatus, Role};
+use status::NodeStatus;
+use tabled::Table;
 use tabled::builder::Builder;
 use tabled::settings::Style;
-use tabled::{Table, Tabled};
 
 use super::quorum::availability::Availability;
 use super::quorum::cluster_status::{ClusterStatus, Endpoints};
@@ -31,8 +32,7 @@ use crate::advice::Advice;
 use crate::output::{exit_code, is_json, print_json};
 use crate::quorum::region_names;
 use learners::PromotionHint;
-
-const OLD_DATA_DIRECTORY: &str = "does not vote: old data directory, from an earlier membership";
+use node_row::{MemberSummary, NodeRow};
 
 /// Shows the state of the cluster and of each node
 ///
@@ -41,8 +41,8 @@ const OLD_DATA_DIRECTORY: &str = "does not vote: old data directory, from an ear
 /// The command finds the other members at their configured addresses, and also lists nodes that do not respond.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The JSON output has the status of each given endpoint, and its verdict over all keyspaces. `advice` lists the \
-commands that the text recommends. If learners wait, `promotion.command` promotes them.
+The JSON output has the status of each given endpoint, and its verdict over all keyspaces. `members` lists every \
+member, and `advice` the commands that the text recommends. If learners wait, `promotion.command` promotes them.
 
 Examples:
   synod status
@@ -90,6 +90,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
             if node.get("status").is_some() {
                 node["promotion"] = json!(overview.promotion);
             }
+            node["members"] = json!(overview.members);
             node["advice"] = json!(advice);
             node
         })));
@@ -145,6 +146,7 @@ struct Overview {
     /// The lines above the tables.
     summary: String,
     keyspaces: Vec<KeyspaceSummary>,
+    members: Vec<MemberSummary>,
     verdict: Result<Verdict, VerdictError>,
     promotion: Option<PromotionHint>,
 }
@@ -154,6 +156,7 @@ impl Overview {
         Overview {
             summary,
             keyspaces: Vec::new(),
+            members: Vec::new(),
             verdict: Err(VerdictError::NoMember),
             promotion: None,
         }
@@ -187,30 +190,8 @@ fn overview(asked: &[(&str, Result<String, RequestError>)], timeout: Duration, r
                     None => Some(verdict.clone()),
                 });
             let now = Availability::new(&live, shown.clone());
-            for (endpoint, status) in &live.nodes {
-                let row = rows.iter_mut().find(|row| row.endpoint == *endpoint);
-                if let Some((row, reason)) = row.zip(rejection(&live, &now, status)) {
-                    reason.clone_into(&mut row.health);
-                }
-            }
-            // List the missing members only if all endpoints responded. An unreachable endpoint already has a row, and
-            // may belong to any of the missing members, which would then appear twice.
-            let outside = asked.iter().filter(|(_, response)| placement::is_outside(response));
-            let all_answered = named + outside.count() == asked.len();
-            let unheard = live.missing_members().into_iter().filter(|_| all_answered);
-            rows.extend(unheard.map(|member| {
-                let health = match now.abstention(member.node) {
-                    Some(Abstention::Replaced) => OLD_DATA_DIRECTORY.to_owned(),
-                    Some(reason) => format_abstention(reason),
-                    None if now.down.contains(&member.node) => now.rejection(member.node).unwrap_or("down").to_owned(),
-                    None => "no response; the other nodes do not report it down".to_owned(),
-                };
-                NodeRow {
-                    node: format!("{} ({})", member.name, member.node),
-                    region: member.region.clone(),
-                    ..NodeRow::without_status("-", &health)
-                }
-            }));
+            node_row::complete(rows, &live, &now);
+            let members = node_row::list_members(rows, &live);
             let keyspaces = keyspaces::summarize_all(&live, verdict.as_ref().ok(), timeout);
             let promotion = PromotionHint::find(&live);
             Overview {
@@ -226,26 +207,19 @@ fn overview(asked: &[(&str, Result<String, RequestError>)], timeout: Duration, r
                     + &client_port_warning(&live)
                     + &drain_warnings(&live)
                     + &region_warnings(&live)
+                    + &initial_goal_warning(&live)
                     + &promotion
                         .as_ref()
                         .map_or(String::new(), |hint| format!("\nhint: {hint}"))
                     + &quorum_hint(&live, &now),
                 keyspaces,
+                members,
                 verdict,
                 promotion,
             }
         }
         Err(error) => Overview::unknown(error.to_string()),
     }
-}
-
-/// Returns why the other members reject a node, which its own status does not show.
-fn rejection<'a>(live: &ClusterStatus, now: &'a Availability, status: &NodeStatus) -> Option<&'a str> {
-    let is_needed = status.needed_by.as_ref().is_some_and(|keyspaces| !keyspaces.is_empty());
-    if live.is_earlier_incarnation(status) && !is_needed {
-        return Some(OLD_DATA_DIRECTORY);
-    }
-    now.rejection(status.node)
 }
 
 /// Returns an extra line for each node that runs at another address than its recorded one.
@@ -285,6 +259,14 @@ fn drain_warnings(live: &ClusterStatus) -> String {
 fn region_warnings(live: &ClusterStatus) -> String {
     let warnings = region_names::warnings(live.newest().members().iter().map(|member| member.region.as_str()));
     String::from_iter(warnings.iter().map(|warning| format!("\nwarning: {warning}")))
+}
+
+/// Returns an extra line while the members do not allow the setting `initial_goal`.
+fn initial_goal_warning(live: &ClusterStatus) -> String {
+    let reason = live.leader().and_then(|leader| leader.initial_goal_error.as_ref());
+    reason.map_or(String::new(), |reason| {
+        format!("\nwarning: the setting initial_goal is not applied yet: {reason}")
+    })
 }
 
 /// Returns an extra line if another quorum system would commit as fast and survive more. It is left out during
@@ -385,145 +367,8 @@ fn to_json(endpoint: &str, response: &Result<String, RequestError>, timeout: Dur
     json!({ "endpoint": endpoint, "error": error })
 }
 
-#[derive(Tabled)]
-#[tabled(rename_all = "lowercase")]
-struct NodeRow {
-    endpoint: String,
-    node: String,
-    region: String,
-    role: String,
-    leader: String,
-    ballot: String,
-    epoch: String,
-    chosen: String,
-    applied: String,
-    lag: String,
-    #[tabled(rename = "memory/budget")]
-    memory: String,
-    health: String,
-}
-
-impl NodeRow {
-    fn new(endpoint: &str, response: &Result<String, RequestError>) -> NodeRow {
-        match response.as_deref().map(serde_json::from_str::<NodeStatus>) {
-            Ok(Ok(status)) => NodeRow::from_status(endpoint, &status),
-            Ok(Err(_)) => NodeRow::without_status(endpoint, "not a synod node"),
-            Err(error) if error.is_placed_elsewhere() => {
-                NodeRow::without_status(endpoint, "outside the keyspace's regions")
-            }
-            Err(error) if error.unavailable_reason().is_some() => {
-                NodeRow::without_status(endpoint, "not serving: see below")
-            }
-            Err(_) => NodeRow::without_status(endpoint, "unreachable"),
-        }
-    }
-
-    fn from_status(endpoint: &str, status: &NodeStatus) -> NodeRow {
-        let leader = status.leader.map_or_else(
-            || "none".to_owned(),
-            |leader| {
-                status
-                    .member(leader)
-                    .map_or_else(|| leader.to_string(), |member| member.name.clone())
-            },
-        );
-        let health = match status.errors().first() {
-            Some(error) => error.trim_start_matches("etcdserver: ").to_owned(),
-            None if !status.recovered => "starting".to_owned(),
-            None if !status.alarms.is_empty() => format!("alarm {}", status.alarms.join(", ")),
-            None if status.member(status.node).is_some_and(|member| member.slow) => {
-                "slow: avoids leadership".to_owned()
-            }
-            None => "ok".to_owned(),
-        };
-        let health = match status.abstention(status.node) {
-            Some(Abstention::DiskFull) if status.commits_only_deletions() => "its disk is full".to_owned(),
-            // A disk becomes trusted as soon as there is a leader, so a missing leader is the more useful message.
-            Some(reason) if reason != Abstention::Untrusted || status.leader.is_some() => format_abstention(reason),
-            _ => health,
-        };
-        let health = match (status.may_stop, status.needed_by.as_deref()) {
-            (Some(_), Some([])) => "removed: may be switched off".to_owned(),
-            (Some(_), Some(keyspaces)) => format!("removed, but STILL NEEDED by {}", keyspaces.join(", ")),
-            (Some(_), None) => "removed".to_owned(),
-            (None, _) => health,
-        };
-        let health = if status.draining { "draining".to_owned() } else { health };
-        let health = match (&status.snapshot_trouble, &status.catching_up) {
-            (Some(problem), _) => format!("CANNOT CATCH UP: {problem}"),
-            (None, Some(copy)) => format!("catching up: snapshot {} %", copy.percent),
-            (None, None) => health,
-        };
-        NodeRow {
-            endpoint: endpoint.to_owned(),
-            node: format!("{} ({})", status.name, status.node),
-            region: status.region.clone(),
-            role: role(status).to_owned(),
-            leader,
-            ballot: status.ballot.clone(),
-            epoch: epoch(status),
-            chosen: status.chosen.to_string(),
-            applied: status.applied.to_string(),
-            lag: status.lag().to_string(),
-            memory: status.memory.map_or_else(|| "-".to_owned(), format_memory),
-            health,
-        }
-    }
-
-    fn without_status(endpoint: &str, health: &str) -> NodeRow {
-        let dash = || "-".to_owned();
-        NodeRow {
-            endpoint: endpoint.to_owned(),
-            node: dash(),
-            region: dash(),
-            role: dash(),
-            leader: dash(),
-            ballot: dash(),
-            epoch: dash(),
-            chosen: dash(),
-            applied: dash(),
-            lag: dash(),
-            memory: dash(),
-            health: health.to_owned(),
-        }
-    }
-}
-
-/// Formats the used part of the memory budget, and the budget.
-fn format_memory(memory: MemoryStatus) -> String {
-    format!("{}/{} MiB", memory.used_bytes >> 20, memory.budget_bytes >> 20)
-}
-
-fn format_abstention(reason: Abstention) -> String {
-    format!("does not vote: {reason}")
-}
-
-/// Returns the role to display. "not a member", "learner" and "acceptor" take precedence over the node's role in the
-/// current ballot, such as follower.
-fn role(status: &NodeStatus) -> &'static str {
-    let newest = status.newest().map(|newest| &newest.configuration.members);
-    let member = newest.map(|members| members.iter().find(|member| member.node == status.node));
-    match (member, status.role) {
-        (Some(None), _) => "not a member",
-        (Some(Some(member)), _) if !member.role.votes() => "learner",
-        (Some(Some(member)), Role::Follower) if !member.role.leads() => "acceptor",
-        _ => status.role.name(),
-    }
-}
-
-/// Formats the epoch in force or, during a reconfiguration, the old and the new epoch.
-fn epoch(status: &NodeStatus) -> String {
-    match status.configurations.as_slice() {
-        [before, after] => format!("{} > {}", before.configuration.epoch, after.configuration.epoch),
-        _ => status.epoch.to_string(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use quorum::NodeId;
-    use status::ConfigurationStatus;
-
     use super::*;
 
     #[test]
@@ -544,40 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_names_the_leader_and_each_fault() {
-        let status = NodeStatus {
-            node: NodeId(2),
-            name: "b".to_owned(),
-            leader: Some(NodeId(1)),
-            healthy: false,
-            chosen: 9,
-            applied: 7,
-            ..NodeStatus::default()
-        };
-        let row = NodeRow::new("e", &Ok(serde_json::to_string(&status).expect("valid JSON")));
-        assert_eq!(
-            (row.node.as_str(), row.leader.as_str(), row.lag.as_str()),
-            ("b (2)", "1", "2")
-        );
-        assert_eq!(row.health, "no quorum");
-        let mut learner = status;
-        let text = "[[member]]\nnode = 2\nname = \"b\"\nregion = \"r\"\naddress = \"h:1\"\nrole = \"learner\"\n";
-        learner.configurations.push(ConfigurationStatus {
-            from_slot: 1,
-            configuration: toml::from_str(text).expect("a proposal"),
-        });
-        learner.role = Role::Follower;
-        assert_eq!(NodeRow::from_status("e", &learner).role, "learner");
-        learner.node = NodeId(3);
-        assert_eq!(NodeRow::from_status("e", &learner).role, "not a member");
-        let failure = RequestError::Unsupported {
-            endpoint: "e".to_owned(),
-        };
-        assert_eq!(NodeRow::new("e", &Err(failure)).health, "unreachable");
-        assert_eq!(NodeRow::new("e", &Ok("{}".to_owned())).health, "not a synod node");
-        assert!(
-            parse_status(&Ok("{}".to_owned())).is_none(),
-            "another server must not count as a node"
-        );
+    fn another_server_does_not_count_as_a_node() {
+        assert!(parse_status(&Ok("{}".to_owned())).is_none());
     }
 }

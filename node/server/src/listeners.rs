@@ -147,6 +147,7 @@ impl ServiceBuilder {
             node: settings.node,
             names: names.clone(),
             address_warning: AddressWarning::default(),
+            initial_goal_error: Arc::default(),
             observer: Observer::new(
                 self.logs.caller.clone(),
                 self.logs.zone_reports.clone(),

@@ -140,6 +140,9 @@ pub struct NodeStatus {
     /// In `default`: at which other address than its recorded one this node runs, and the command that records it.
     #[serde(default)]
     pub address_error: Option<String>,
+    /// At the leader of `default`: why the members do not allow the setting `initial_goal`, while it is not applied.
+    #[serde(default)]
+    pub initial_goal_error: Option<String>,
     /// The epoch of the current configuration.
     pub epoch: u64,
     /// The current quorum system, as text.

@@ -1,6 +1,6 @@
 //! Every command prints only JSON with `-o json`, whether it succeeds or fails.
 
-use serde_json::{Deserializer, Value};
+use serde_json::{Deserializer, Value, json};
 
 use crate::support::admin::{run_ok, run_until, synod};
 use crate::support::{Cluster, free_port};
@@ -151,4 +151,31 @@ async fn every_command_reports_results_and_failures_as_json() {
         faults.extend(find_fault(&cluster, &format!("{command} --unknown"), 2, "/risks").await);
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_lists_every_member_although_an_endpoint_is_down() {
+    let mut cluster = Cluster::start(3, "majority").await;
+    run_until(&cluster, &["status"], "writes work").await;
+    cluster.members[1].kill();
+    cluster.members[2].kill();
+    let endpoints = format!(
+        "127.0.0.1:{},127.0.0.1:{}",
+        cluster.members[0].http, cluster.members[1].http
+    );
+    let command = ["status", "--timeout", "30s", "--endpoints", &endpoints];
+
+    let table = run_ok(&cluster, &command).await;
+    for node in 1..=3 {
+        assert_eq!(table.matches(&format!("│ n{node} ({node}) ")).count(), 1, "{table}");
+    }
+
+    let output = synod(&cluster, &[&command[..], &["-o", "json"]].concat()).await;
+    let nodes: Vec<Value> = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert_eq!(nodes.len(), 2);
+    for node in nodes {
+        let members = node["members"].as_array().expect("a list").iter();
+        let members = Value::from_iter(members.map(|member| json!([member["name"], member["responded"]])));
+        assert_eq!(members, json!([["n1", true], ["n2", false], ["n3", false]]));
+    }
 }

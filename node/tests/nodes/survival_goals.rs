@@ -205,6 +205,21 @@ async fn the_initial_goal_is_set_once_and_does_not_return_after_it_was_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_warns_while_the_zones_do_not_allow_the_initial_goal() {
+    const WARNING: &str = "warning: the setting initial_goal is not applied yet: ";
+    let mut cluster = Cluster::prepare_in_regions(&["us"; 3], "majority");
+    cluster.set("initial_goal.survive=zone");
+    cluster.set("advertise.zone=a");
+    cluster.bootstrap().await;
+    run_until(&cluster, &["status"], WARNING).await;
+
+    // The administrator's own choice replaces the setting.
+    run_until(&cluster, &words("keyspace move default --home us"), "us").await;
+    let is_silent = async || (!run_ok(&cluster, &["status"]).await.contains(WARNING)).then_some(());
+    cluster.until("the warning has ended", is_silent).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn weights_that_name_nodes_follow_the_members_without_a_goal() {
     let mut cluster = Cluster::prepare_in_regions(&REGIONS, "weighted 4/4 of (1=2, 2=2, 3, 4, 5)");
     cluster.bootstrap().await;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use quorum::latency::RoundTrips;
 use quorum::{Configuration, Member, NodeId};
+use settings::normalize::host_and_port;
 use settings::parse_duration;
 use status::{NodeStatus, SystemChooser};
 use thiserror::Error;
@@ -220,6 +221,17 @@ impl ClusterStatus {
             .collect()
     }
 
+    /// Returns the member that has not responded and most likely listens at `endpoint`, if there is exactly one.
+    pub fn missing_member_at(&self, endpoint: &str) -> Option<NodeId> {
+        fn address(endpoint: &str) -> &str {
+            host_and_port(split_keyspace(endpoint).0)
+        }
+        let guesses = self.guess_missing_endpoints();
+        let mut matching = guesses.iter().filter(|(guess, _)| address(guess) == address(endpoint));
+        let (_, node) = matching.next()?;
+        matching.all(|(_, other)| other == node).then_some(*node)
+    }
+
     /// Returns the members that have not responded. They may be down, or listen at other addresses.
     pub fn missing_members(&self) -> Vec<&Member> {
         let heard = |member: &&Member| self.nodes.iter().any(|(_, status)| status.node == member.node);
@@ -402,6 +414,8 @@ mod tests {
         let live = ClusterStatus::from_statuses(vec![(named, status(1, 3))], vec![]).expect("an answer");
         let places = [2, 3].map(|node| (format!("https://h{node}:7480/keyspaces/orders"), NodeId(node)));
         assert_eq!(live.guess_missing_endpoints(), places);
+        let members = ["h3:7480/keyspaces/orders", "h1:7480", "h3:7481"].map(|at| live.missing_member_at(at));
+        assert_eq!(members, [Some(NodeId(3)), None, None]);
     }
 
     #[test]

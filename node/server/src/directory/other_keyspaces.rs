@@ -7,6 +7,7 @@ use api::KeyspaceResolver;
 use control::verdict::Verdict;
 use engine::current_state::StateHandle;
 use engine::metrics::{keyspaces, placement, verdict};
+use parking_lot::Mutex;
 use prometheus::proto::MetricFamily;
 use quorum::{Member, NodeId};
 use storage::machine::Keyspace;
@@ -33,6 +34,8 @@ pub struct OtherKeyspaces {
     /// Collects the input of the verdict.
     pub(crate) observer: Arc<Observer>,
     pub(crate) address_warning: AddressWarning,
+    /// Why this node, as the leader, has last rejected the setting `initial_goal`.
+    pub(crate) initial_goal_error: Arc<Mutex<Option<String>>>,
 }
 
 /// The state of one keyspace on this node.

@@ -205,6 +205,12 @@ async fn status(State(admin_state): State<Arc<AdminState>>) -> Response {
         if let Some(warning) = (admin_state.others.as_ref()).and_then(|others| others.address_warning.current(&node)) {
             Arc::make_mut(&mut node).address_error = Some(warning);
         }
+        if node.role == status::Role::Leader
+            && node.home.is_empty()
+            && let Some(error) = (admin_state.others.as_ref()).and_then(|it| it.initial_goal_error.lock().clone())
+        {
+            Arc::make_mut(&mut node).initial_goal_error = Some(error);
+        }
         Json(StatusResponse {
             node: &node,
             recent: admin_state.recent.summary(),
@@ -397,6 +403,7 @@ mod tests {
             gateway: Router::new().route("/v3/kv/range", post(async || "keys")),
             others: Some(OtherKeyspaces {
                 address_warning: crate::address_warning::AddressWarning::default(),
+                initial_goal_error: Arc::default(),
                 directory: KeyspaceDirectory::default(),
                 present: Arc::default(),
                 node: quorum::NodeId(3),

@@ -32,7 +32,17 @@ impl KeyspaceAdmin {
             if !self.default.requests.status().home.is_empty() {
                 return;
             }
-            match self.initial_goal_step(&goal, &initial).await {
+
+            let result = self.initial_goal_step(&goal, &initial).await;
+            if let Some(others) = &self.default.others {
+                match &result {
+                    Ok(_) => *others.initial_goal_error.lock() = None,
+                    // A busy lock or a lost quorum says nothing about the members.
+                    Err(error) if error.retryable => {}
+                    Err(error) => *others.initial_goal_error.lock() = Some(error.reason.clone()),
+                }
+            }
+            match result {
                 Ok(None) => return,
                 Ok(Some(step)) => info!(survive = %goal.survive, home = goal.home, ?step, "applying the initial goal"),
                 Err(KeyspaceError { reason, .. }) => {
