@@ -71,7 +71,7 @@ fn grids(members: &Configuration) -> Vec<SystemSpec> {
             specs.push(SystemSpec::GridOf { layout, phase1, phase2 });
         }
         specs.push(SystemSpec::Grid {
-            cells: region_columns(members),
+            cells: padded_region_rows(members),
             phase1,
             phase2,
         });
@@ -79,18 +79,19 @@ fn grids(members: &Configuration) -> Vec<SystemSpec> {
     specs
 }
 
-/// A grid with a column for each region.
-fn region_columns(members: &Configuration) -> Vec<Vec<Option<NodeId>>> {
+/// A grid with a row for each region. Unlike in [`GridLayout::Regions`], short rows are filled with dead cells.
+fn padded_region_rows(members: &Configuration) -> Vec<Vec<Option<NodeId>>> {
     let regions = members.units(FailureDomain::Region);
-    let rows = regions.iter().map(|region| region.members.len()).max().unwrap_or(0);
-    let cell = |region: NodeSet, row| {
+    let columns = regions.iter().map(|region| region.members.len()).max().unwrap_or(0);
+    let cell = |region: NodeSet, column| {
         region
             .iter()
-            .nth(row)
+            .nth(column)
             .map(|index| members.members()[usize::from(index)].node)
     };
-    (0..rows)
-        .map(|row| regions.iter().map(|region| cell(region.members, row)).collect())
+    regions
+        .iter()
+        .map(|region| (0..columns).map(|column| cell(region.members, column)).collect())
         .collect()
 }
 
