@@ -25,9 +25,9 @@ use core::ops::Range;
 /// The maximum nesting depth of brackets.
 const MAX_BRACKETS: usize = 48;
 /// The maximum nesting depth of lists.
-const MAX_LEVELS: usize = 16;
+pub(crate) const MAX_LEVELS: usize = 16;
 /// The maximum number of nodes, areas and lists in a quorum system.
-const MAX_CLAUSES: usize = 1024;
+pub(crate) const MAX_CLAUSES: usize = 1024;
 /// The number of characters of a long text that are shown around an error.
 const MAX_EXCERPT_CHARS: usize = 96;
 

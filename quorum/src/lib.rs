@@ -12,6 +12,7 @@
 //! thresholds, on which all other code works), proves that their quorums intersect ([`validity`]), and compiles them to
 //! bit masks. There is no other way to build or decode a [`Configuration`], so other crates need not validate it again.
 //!
+//! - [`CheckedSystem`] turns your own implementation of [`QuorumSystem`] into a spec; see `examples/tree.rs`.
 //! - [`resilience`] and [`latency`] compute the fault tolerance and the latency of a configuration.
 //! - [`Voters`] computes the quorums and the slack that remain while some members are down.
 //! - [`MemberChange`] and [`ChangeObstacle`] describe the effects of a configuration change.
@@ -28,6 +29,7 @@
 extern crate alloc;
 
 mod change;
+mod checked;
 mod clause;
 mod clause_text;
 mod compiled;
@@ -58,6 +60,7 @@ pub mod validity;
 mod voters;
 
 pub use change::{ChangeObstacle, MemberChange};
+pub use checked::{CheckError, CheckedSystem, Coverage};
 pub use clause::{Area, Clause, Count};
 pub use configuration::Configuration;
 pub use deprecated::*;

@@ -36,6 +36,11 @@ pub struct Proposal {
     pub members: Vec<Member>,
 }
 
+impl Proposal {
+    /// The window of a file that does not set `alpha`.
+    pub const DEFAULT_ALPHA: u32 = 256;
+}
+
 /// The deserialized form of a [`Proposal`]: the same fields in the same order, with defaults, and with member names not
 /// yet resolved.
 #[derive(Deserialize)]
@@ -56,7 +61,7 @@ fn default_epoch() -> Epoch {
 }
 
 fn default_alpha() -> u32 {
-    256
+    Proposal::DEFAULT_ALPHA
 }
 
 fn default_system() -> UnresolvedSpec {

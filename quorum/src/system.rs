@@ -52,6 +52,8 @@ pub enum VoteResult {
 ///
 /// An implementation must be monotone (a quorum stays one with more members), must never accept the empty set, and must ignore members outside
 /// its universe. All other methods follow from `is_quorum`, so do not override the provided ones.
+///
+/// To run an implementation in a cluster, pass it to [`CheckedSystem::new`](crate::CheckedSystem::new).
 pub trait QuorumSystem: Send + Sync + fmt::Debug {
     /// Returns the members that count in quorums.
     fn universe(&self) -> NodeSet;
@@ -59,7 +61,7 @@ pub trait QuorumSystem: Send + Sync + fmt::Debug {
     /// Returns whether `acks` contains a quorum of `phase`.
     fn is_quorum(&self, phase: Phase, acks: NodeSet) -> bool;
 
-    /// Returns the quorums of `phase` as a tree of thresholds, for analysis and for display.
+    /// Returns the quorums of `phase` as a tree of thresholds. It must accept the same sets as `is_quorum`.
     fn rule(&self, phase: Phase) -> Cow<'_, Rule>;
 
     /// Returns whether `acks` contains a phase 1 quorum.

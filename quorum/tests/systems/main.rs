@@ -5,6 +5,7 @@ mod common;
 mod acceptors;
 mod adapt;
 mod change;
+mod checked;
 mod clauses;
 mod configuration;
 mod deprecated;

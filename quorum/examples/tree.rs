@@ -1,0 +1,74 @@
+//! The tree quorum system of Agrawal and El Abbadi, for seven nodes. Prints its expression.
+//!
+//! ```text
+//!       1
+//!    2     5
+//!   3 4   6 7
+//! ```
+//!
+//! A quorum is a path from the root to a leaf. A node that is down is replaced by a path from each of its children.
+
+use std::borrow::Cow;
+use std::process::ExitCode;
+
+use quorum::{CheckedSystem, NodeId, NodeSet, Phase, QuorumSystem, Rule};
+
+/// A complete binary tree, whose members are numbered in pre-order from `root`.
+#[derive(Debug)]
+struct Tree {
+    root: u8,
+    levels: u8,
+}
+
+impl Tree {
+    /// Returns the two subtrees, or `None` for a leaf.
+    fn subtrees(&self) -> Option<[Tree; 2]> {
+        let levels = self.levels - 1;
+        let roots = [self.root + 1, self.root + (1 << levels)];
+        (levels > 0).then(|| roots.map(|root| Tree { root, levels }))
+    }
+}
+
+// Any two quorums of a tree intersect, so both phases use the same ones.
+impl QuorumSystem for Tree {
+    fn universe(&self) -> NodeSet {
+        let size = (1 << self.levels) - 1;
+        (self.root..self.root + size).collect()
+    }
+
+    fn is_quorum(&self, phase: Phase, acks: NodeSet) -> bool {
+        match self.subtrees() {
+            None => acks.contains(self.root),
+            Some(subtrees) if acks.contains(self.root) => subtrees.iter().any(|tree| tree.is_quorum(phase, acks)),
+            Some(subtrees) => subtrees.iter().all(|tree| tree.is_quorum(phase, acks)),
+        }
+    }
+
+    fn rule(&self, phase: Phase) -> Cow<'_, Rule> {
+        let root = Rule::Node(self.root);
+        let Some(subtrees) = self.subtrees() else {
+            return Cow::Owned(root);
+        };
+        let [left, right] = subtrees.map(|tree| tree.rule(phase).into_owned());
+        Cow::Owned(Rule::at_least(2, [root, left, right]))
+    }
+}
+
+fn main() -> ExitCode {
+    let tree = Tree { root: 0, levels: 3 };
+    let nodes = [1, 2, 3, 4, 5, 6, 7].map(NodeId);
+    match CheckedSystem::new(&tree, &nodes) {
+        Ok(system) => {
+            eprintln!(
+                "The quorums intersect, and is_quorum agrees with the rule on {}.",
+                system.coverage()
+            );
+            println!("{system}");
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("error: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}

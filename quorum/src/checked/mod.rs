@@ -1,0 +1,157 @@
+//! Turns any implementation of [`QuorumSystem`] into an expression that a cluster can run.
+//!
+//! Nodes never run the implementation. They must all agree on the quorum system, store it in the log, and prove its
+//! safety themselves, so it has to be data. Only [`QuorumSystem::rule`] therefore reaches a cluster, and
+//! [`QuorumSystem::is_quorum`] serves as an independent definition that the rule is tested against.
+
+mod comparison;
+mod error;
+
+use crate::validity::{Intersection, ProofMethod, intersection};
+use crate::{Clause, Count, NodeId, NodeSet, Phase, QuorumSystem, Rule, RuleError, SystemSpec};
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use core::fmt;
+
+pub use comparison::Coverage;
+pub use error::CheckError;
+
+/// A quorum system whose quorums are proved to intersect, and that is small enough for a node to accept.
+///
+/// `Display` writes the expression for `synod quorum apply --system`.
+#[derive(Clone, Eq, PartialEq, Debug)]
+pub struct CheckedSystem {
+    spec: SystemSpec,
+    proof: ProofMethod,
+    coverage: Coverage,
+}
+
+impl CheckedSystem {
+    /// Checks `system` for a cluster in which its member `i` is the node `nodes[i]`. The members of its universe must
+    /// be exactly the voters of that cluster.
+    ///
+    /// The intersection of the two rules is always proved. `is_quorum` is compared with them on every subset of the
+    /// universe if that has at most [`Coverage::MAX_EXHAUSTIVE_MEMBERS`] members, and otherwise on a fixed sample. A
+    /// difference that the sample misses cannot make a cluster unsafe, because nodes use only the rules.
+    ///
+    /// ```
+    /// use quorum::{CheckedSystem, NodeId, NodeSet, Rule, RuleSystem};
+    ///
+    /// let any = |count| Rule::at_least(count, (0..4).map(Rule::Node));
+    /// let system = RuleSystem::new(NodeSet::first(4), any(3), any(2))?;
+    /// let checked = CheckedSystem::new(&system, &[1, 2, 3, 4].map(NodeId))?;
+    /// assert_eq!(checked.to_string(), "2 of (1, 2, 3, 4)");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// The first [`CheckError`] found.
+    pub fn new(system: &(impl QuorumSystem + ?Sized), nodes: &[NodeId]) -> Result<CheckedSystem, CheckError> {
+        let universe = system.universe();
+        let members = sorted_by_node(universe, nodes)?;
+
+        let rules = [valid_rule(system, Phase::One)?, valid_rule(system, Phase::Two)?];
+        let spec = to_spec(&rules, nodes)?;
+        let coverage = comparison::compare(system, &rules)?;
+
+        let unused = universe.minus(rules[0].leaves() | rules[1].leaves());
+        if !unused.is_empty() {
+            return Err(CheckError::UnusedMembers { members: unused });
+        }
+
+        let proof = prove_intersection(&rules, &members)?;
+        Ok(CheckedSystem { spec, proof, coverage })
+    }
+
+    /// Returns the system for a [`Proposal`](crate::Proposal). It omits phase 1 if that is the dual of phase 2.
+    #[must_use]
+    pub fn spec(&self) -> &SystemSpec {
+        &self.spec
+    }
+
+    /// Returns how the intersection was proved.
+    #[must_use]
+    pub fn proof(&self) -> ProofMethod {
+        self.proof
+    }
+
+    /// Returns on which sets `is_quorum` was compared with the rules.
+    #[must_use]
+    pub fn coverage(&self) -> Coverage {
+        self.coverage
+    }
+}
+
+impl fmt::Display for CheckedSystem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.spec.fmt(f)
+    }
+}
+
+/// Returns the members in the order of their node numbers, which must be valid and distinct.
+fn sorted_by_node(universe: NodeSet, nodes: &[NodeId]) -> Result<Vec<u8>, CheckError> {
+    let has_no_node = |member: &u8| nodes.get(usize::from(*member)).is_none_or(|node| node.0 == 0);
+    if let Some(member) = universe.iter().find(has_no_node) {
+        return Err(CheckError::MissingNode { member });
+    }
+
+    let node = |member: u8| nodes[usize::from(member)];
+    let mut members = Vec::from_iter(universe);
+    members.sort_by_key(|member| node(*member));
+    match members.windows(2).find(|pair| node(pair[0]) == node(pair[1])) {
+        Some(pair) => Err(CheckError::DuplicateNode { node: node(pair[0]) }),
+        None => Ok(members),
+    }
+}
+
+fn valid_rule(system: &(impl QuorumSystem + ?Sized), phase: Phase) -> Result<Rule, CheckError> {
+    let rule = system.rule(phase);
+    match rule.check(system.universe()) {
+        Ok(()) => Ok(rule.into_owned()),
+        // The limits of an expression are lower than those of a rule.
+        Err(RuleError::TooLarge) => Err(CheckError::TooLarge),
+        Err(error) => Err(CheckError::InvalidRule { phase, error }),
+    }
+}
+
+/// Returns the rules as a node reads them from their text.
+fn to_spec([phase1, phase2]: &[Rule; 2], nodes: &[NodeId]) -> Result<SystemSpec, CheckError> {
+    let is_derived = *phase1 == phase2.dual();
+    let spec = SystemSpec::Rules {
+        phase1: (!is_derived).then(|| to_clause(phase1, nodes)),
+        phase2: to_clause(phase2, nodes),
+    };
+    // The text of valid rules is well-formed, so the parser can reject only its size.
+    spec.to_string().parse().map_err(|_| CheckError::TooLarge)
+}
+
+fn to_clause(rule: &Rule, nodes: &[NodeId]) -> Clause {
+    match rule {
+        Rule::Node(member) => Clause::Node(nodes[usize::from(*member)]),
+        Rule::Threshold { k, of } => Clause::Of {
+            count: Count::AtLeast(*k),
+            of: Vec::from_iter(of.iter().map(|(weight, rule)| (*weight, to_clause(rule, nodes)))),
+        },
+    }
+}
+
+/// Runs the proof that the nodes will repeat. Whether it ends within its limits depends on the order of the members, so
+/// they are renumbered as in a configuration: `members` is sorted by node number.
+fn prove_intersection(rules: &[Rule; 2], members: &[u8]) -> Result<ProofMethod, CheckError> {
+    let mut positions = [0; NodeSet::CAPACITY];
+    for (position, member) in (0..).zip(members) {
+        positions[usize::from(*member)] = position;
+    }
+    let renumber = |rule: &Rule| rule.renamed(&|member| positions[usize::from(member)]);
+    let restore = |set: NodeSet| NodeSet::from_iter(set.iter().map(|position| members[usize::from(position)]));
+
+    let universe = NodeSet::first(members.len() as u8);
+    match intersection(universe, &renumber(&rules[0]), &renumber(&rules[1])) {
+        Intersection::Always(proof) => Ok(proof),
+        Intersection::Disjoint { first, second } => Err(CheckError::Disjoint {
+            phase1: restore(first),
+            phase2: restore(second),
+        }),
+        Intersection::Unproven { examined } => Err(CheckError::Unproven { examined }),
+    }
+}
