@@ -11,6 +11,7 @@
 //! * [`homes`]: one keyspace per region
 //! * [`local_reads`]: reads served by every node
 //! * [`mod@report`]: the result table
+//! * [`trade_off`]: what a quorum system gives up
 //! * [`prediction`]: the planner's predictions next to the measurements
 
 mod cluster;
@@ -20,6 +21,7 @@ mod measure;
 mod plan;
 mod prediction;
 mod report;
+mod trade_off;
 
 use std::{
     fs,
@@ -55,8 +57,8 @@ const BASELINE_DIR: &str = "without-distance";
 #[command(after_help = "\
 Examples:
   synod demo
-  synod demo --once --quorum majority
-  synod demo --regions us-east-1,us-west-2,eu-west-1 --nodes 3 --quorum 'grid regions each-row/rows'
+  synod demo --once --system majority
+  synod demo --regions us-east-1,us-west-2,eu-west-1 --nodes 3 --system 'grid regions each-row/rows'
   synod demo --rtt gcp --regions europe-west1,us-central1,asia-east1
   synod demo --dir /tmp/synod-demo --base-port 23790
   synod demo --planned --nodes 2
@@ -75,10 +77,10 @@ pub struct Args {
     /// The number of nodes in each region, or one number for all [default: 2,2,1 for three regions, otherwise 1]
     #[arg(long, value_delimiter = ',', value_name = "N,…")]
     nodes: Vec<usize>,
-    /// The quorum system, such as majority, "counts 4/2" or "grid 2x2 columns/rows" [default: weights with which
-    /// the first region commits as fast as any two nodes]
-    #[arg(long, value_name = "SYSTEM")]
-    quorum: Option<String>,
+    /// The quorum system, such as majority, "counts 4/2", "grid regions each-row/rows" or an expression [default:
+    /// weights with which the first region commits as fast as any two nodes]
+    #[arg(long, alias = "quorum", value_name = "SYSTEM")]
+    system: Option<String>,
     /// Round-trip times between regions: aws, gcp (both measured in 2020), or a file with lines from,to,milliseconds
     #[arg(long, value_name = "TABLE", default_value = "aws")]
     rtt: String,
@@ -99,11 +101,11 @@ pub struct Args {
     samples: u16,
     /// Measures every quorum system that `synod quorum plan` suggests for these nodes, each with its planned leader,
     /// and exits
-    #[arg(long, conflicts_with_all = ["quorum", "no_wan", "no_compare"])]
+    #[arg(long, conflicts_with_all = ["system", "no_wan", "no_compare"])]
     planned: bool,
     /// Creates one keyspace per region with its leader there, and measures clients in their home region; then measures
     /// local reads
-    #[arg(long, conflicts_with_all = ["planned", "quorum"])]
+    #[arg(long, conflicts_with_all = ["planned", "system"])]
     homes: bool,
     /// Skips the comparison run with majority quorums
     #[arg(long)]

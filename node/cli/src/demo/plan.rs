@@ -156,7 +156,7 @@ impl DemoPlan {
             plan.systems = plan.recommended()?;
             return Ok(plan);
         }
-        let chosen = match &args.quorum {
+        let chosen = match &args.system {
             Some(text) => plan.system(text)?,
             // Every region is a home, so none can be given more weight.
             None if args.homes => plan.system(&any_two_commit(total))?,
@@ -467,7 +467,7 @@ mod tests {
             "--nodes",
             "2",
             "--no-compare",
-            "--quorum",
+            "--system",
             "grid [us-east-1-1 us-east-1-2 | eu-west-1-1 eu-west-1-2] columns/rows",
         ])
         .expect("good");
@@ -494,7 +494,7 @@ mod tests {
             (&["--nodes", "0"], "every region needs at least one node"),
             (&["--nodes", "20"], "60 nodes are more than"),
             (
-                &["--quorum", "counts 2/2"],
+                &["--system", "counts 2/2"],
                 "quorum system \"counts 2/2\" cannot be used",
             ),
             (&["--quorum", "most"], "quorum system \"most\""),

@@ -11,7 +11,13 @@ use tabled::{
 use super::{
     measure::RegionLatency,
     plan::{DemoPlan, PlannedNode},
+    trade_off::given_up,
 };
+
+/// The length of the longest quorum system that is written in the header of a column.
+const MAX_HEADER_CHARS: usize = 32;
+/// The name for a longer one.
+const CUSTOM: &str = "custom";
 
 /// The measurements for one quorum system.
 #[derive(Debug)]
@@ -22,10 +28,11 @@ pub(super) struct SystemMeasurement {
 }
 
 impl SystemMeasurement {
-    /// Returns the system without its list of weights, which is too long for a column.
+    /// Returns the system without its list of weights, or a placeholder if it is too long for a column.
     fn short_name(&self) -> &str {
         match self.system.split_once(" of ") {
             Some((name, _)) if name.starts_with("weighted") => name,
+            _ if self.system.chars().count() > MAX_HEADER_CHARS => CUSTOM,
             _ => &self.system,
         }
     }
@@ -101,7 +108,9 @@ pub(super) fn report(plan: &DemoPlan, measured: &[SystemMeasurement], samples: u
          the client's node; a read takes the same route in reverse.\n",
     );
     for one in measured {
-        if one.short_name() != one.system {
+        if one.short_name() == CUSTOM {
+            writeln!(text, "The {CUSTOM} system is '{}'.", one.system).expect("writing to a String cannot fail");
+        } else if one.short_name() != one.system {
             writeln!(
                 text,
                 "The whole system is '{}': the votes needed to elect/commit, then each node, as NODE=VOTES if it has several.",
@@ -135,7 +144,23 @@ pub(super) fn report(plan: &DemoPlan, measured: &[SystemMeasurement], samples: u
             .expect("writing to a String cannot fail");
         }
     }
-    text
+    text + &trade_off(plan, measured)
+}
+
+/// Lists what the second of two quorum systems gives up. The text is empty if there is nothing to list.
+fn trade_off(plan: &DemoPlan, measured: &[SystemMeasurement]) -> String {
+    let ([first, second], [before, after]) = (&plan.systems[..], measured) else {
+        return String::new();
+    };
+    let sentences = given_up(&first.configuration, &second.configuration, &after.leader.region);
+    if sentences.is_empty() {
+        return String::new();
+    }
+    let (before, after) = (before.short_name(), after.short_name());
+    format!(
+        "Compared with {before}, {after} gives up:\n  - {}\n",
+        sentences.join("\n  - ")
+    )
 }
 
 /// Returns the write latency in the leader's region.
