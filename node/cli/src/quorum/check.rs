@@ -1,40 +1,77 @@
 //! `synod quorum check`: verifies that a quorum system is safe, and shows which failures it tolerates.
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::anyhow;
+use anyhow::{Result, anyhow};
 use base::text;
-use clap::Args;
-use quorum::Configuration;
+use clap::{ArgGroup, Args};
+use quorum::{Configuration, ConfigurationError, Epoch, Member, Proposal, SystemSpec};
 use serde_json::{Value, json};
 use settings::{SettingError, document, genesis};
 
 use super::describe::{describe, to_json};
 use super::export::KEYSPACE_KEY;
+use super::grid;
+use super::plan::hypothetical_members;
 use crate::output::{invalid_usage, is_json, print_json};
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(group = ArgGroup::new("members").required(true).args(["file", "regions"]), after_help = "\
 The file is TOML, with `system`, an optional `alpha`, and one [[member]] table per node. A node's settings file \
-works too.
+works too. With --regions instead of a file, the nodes are numbered from 1, region by region, and each region is one \
+zone.
 
 Examples:
   synod quorum check deploy/synod.toml
-  synod quorum check cluster.toml -o json
+  synod quorum check cluster.toml --system 'counts 4/2' -o json
+  synod quorum check --system 'grid regions each-row/rows' --regions us,eu,ap --nodes 3
 
-Exit codes: 0 the configuration is safe; 1 it is unsafe, or the file is invalid; 2 the file cannot be read.")]
+Exit codes: 0 the configuration is safe; 1 it is unsafe or invalid; 2 the file cannot be read, or invalid usage.")]
 pub(super) struct CheckArgs {
     /// The file to check
-    file: PathBuf,
+    file: Option<PathBuf>,
+    /// The quorum system to check [default: that of the file, otherwise majority]
+    #[arg(long, value_name = "SYSTEM")]
+    system: Option<String>,
+    /// The regions of the nodes, instead of a file
+    #[arg(long, value_delimiter = ',', value_name = "REGION,…")]
+    regions: Vec<String>,
+    /// The number of nodes in each of --regions, or one number for all [default: 1]
+    #[arg(long, value_delimiter = ',', value_name = "N,…", conflicts_with = "file")]
+    nodes: Vec<usize>,
+}
+
+/// A valid configuration, or all of its errors.
+type Checked = Result<Configuration, Vec<SettingError>>;
+
+impl CheckArgs {
+    /// Checks the configuration that the arguments describe. Fails if they describe none.
+    fn check(&self) -> Result<Checked> {
+        let checked = match &self.file {
+            Some(file) => {
+                let text = text::read(file).map_err(|reason| anyhow!("{} {reason}", file.display()))?;
+                match self.system {
+                    Some(_) => read_without(file, &text, &[KEYSPACE_KEY, "system"]),
+                    None => read(file, &text),
+                }
+            }
+            None => with_majority(hypothetical_members(&self.regions, &self.nodes)?),
+        };
+        Ok(match &self.system {
+            Some(system) => checked.and_then(|members| with_system(&members, system)),
+            None => checked,
+        })
+    }
 }
 
 pub(super) fn run(check: &CheckArgs) -> ExitCode {
-    let text = match text::read(&check.file) {
-        Ok(text) => text,
-        Err(reason) => return invalid_usage("quorum check", anyhow!("{} {reason}", check.file.display())),
+    let checked = match check.check() {
+        Ok(checked) => checked,
+        Err(error) => return invalid_usage("quorum check", error),
     };
-    match read(&check.file, &text) {
+    match checked {
         Ok(configuration) if is_json() => {
             print_json(to_json(&configuration));
             ExitCode::SUCCESS
@@ -44,7 +81,10 @@ pub(super) fn run(check: &CheckArgs) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(faults) if !is_json() => {
-            eprintln!("synod quorum check: {} cannot be used:", check.file.display());
+            match &check.file {
+                Some(file) => eprintln!("synod quorum check: {} cannot be used:", file.display()),
+                None => eprintln!("synod quorum check: the configuration cannot be used:"),
+            }
             for fault in faults {
                 eprintln!("  {fault}");
             }
@@ -61,10 +101,40 @@ pub(super) fn run(check: &CheckArgs) -> ExitCode {
     }
 }
 
-/// Parses the configuration in a file, or returns all of its errors.
-fn read(path: &Path, text: &str) -> Result<Configuration, Vec<SettingError>> {
+fn with_majority(members: Vec<Member>) -> Checked {
+    let proposal = Proposal {
+        epoch: Epoch(1),
+        alpha: Proposal::DEFAULT_ALPHA,
+        system: SystemSpec::Majority,
+        members,
+    };
+    let error = |fault: &ConfigurationError| SettingError::new("", "", fault.to_string());
+    Configuration::new(proposal).map_err(|faults| faults.iter().map(error).collect())
+}
+
+/// Replaces the quorum system of `configuration` with the value of `--system`.
+fn with_system(configuration: &Configuration, text: &str) -> Checked {
+    let invalid = |error: &dyn Display| vec![SettingError::new("", "--system", format!("is invalid: {error}"))];
+    let system = if grid::is_bare(text) {
+        grid::choose(configuration).map_err(|error| invalid(&error))?
+    } else {
+        SystemSpec::read(text, configuration.members()).map_err(|error| invalid(&error))?
+    };
+    let proposal = Proposal {
+        system,
+        ..configuration.proposal().clone()
+    };
+    Configuration::new(proposal).map_err(|faults| invalid(&faults))
+}
+
+/// Parses the configuration in a file.
+fn read(path: &Path, text: &str) -> Checked {
+    read_without(path, text, &[KEYSPACE_KEY])
+}
+
+fn read_without(path: &Path, text: &str, ignored_keys: &[&str]) -> Checked {
     let (mut values, mut faults) = document::parse(&path.display().to_string(), text);
-    values.remove(KEYSPACE_KEY);
+    values.retain(|key, _| !ignored_keys.contains(&key.as_str()));
     let checked = genesis::check(&values);
     faults.extend(genesis::unknown_keys(&values));
     match checked {
@@ -188,6 +258,37 @@ mod tests {
         let text: Vec<String> = faults.iter().map(ToString::to_string).collect();
         assert_eq!(text.len(), 3, "{text:?}");
         assert!(text[0].contains("line 1: colour is not a known key"), "{text:?}");
+    }
+
+    #[test]
+    fn a_system_is_checked_for_regions_or_for_the_members_of_a_file() {
+        #[derive(clap::Parser)]
+        struct Cli {
+            #[command(flatten)]
+            args: CheckArgs,
+        }
+        let parse = |line: &[&str]| <Cli as clap::Parser>::try_parse_from([&["check"], line].concat());
+        let check = |line: &[&str]| parse(line).expect("valid usage").args.check().expect("members");
+
+        let grid = check(&["--system", "grid", "--regions", "us,eu,ap", "--nodes", "2"]).expect("safe");
+        assert_eq!(grid.spec().to_string(), "grid regions rows/each-row");
+        let faults = check(&["--system", "counts 2/1", "--regions", "us,eu,ap"]).expect_err("unsafe");
+        assert!(faults[0].to_string().contains("are disjoint"), "{faults:?}");
+
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("cluster.toml");
+        std::fs::write(&path, file("counts 1/1")).expect("written");
+        let path = path.to_str().expect("a plain name");
+        assert!(check(&[path]).is_err());
+        assert!(check(&[path, "--system", "counts 4/2"]).is_ok());
+
+        for line in [
+            &["--system", "majority"][..],
+            &[path, "--regions", "us"],
+            &[path, "--nodes", "2"],
+        ] {
+            assert!(parse(line).is_err(), "{line:?}");
+        }
     }
 
     #[test]

@@ -24,8 +24,8 @@ use crate::output::{fail, failure_json, is_json, print_json};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The nodes come from one of three sources: the running cluster with its measured round-trip times (give one endpoint \
-per region), a file as for `synod quorum check`, or a number of nodes in each of --regions. Latencies count network \
+The nodes come from one of three sources: the running cluster with its measured round-trip times (one endpoint is \
+enough), a file as for `synod quorum check`, or a number of nodes in each of --regions. Latencies count network \
 round trips only, not disks.
 
 Write failures as `region`, `2 nodes`, `1 region, 2 nodes` or `nothing`; they may hit any nodes. Elections survive a \
@@ -33,7 +33,7 @@ failure if a leader can still be elected and no acknowledged write is lost. Comm
 leader can continue.
 
 Examples:
-  synod quorum plan --endpoints 10.1.0.1:7480,10.2.0.1:7480,10.3.0.1:7480
+  synod quorum plan --endpoints 10.1.0.1:7480
   synod quorum plan --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 2,2,1 --survive region
   synod quorum plan --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 3 --system 'zones 2x2/2x2'
   synod quorum plan cluster.toml --rtt gcp --clients us-east4=3,europe-west2=1
@@ -170,7 +170,7 @@ impl PlanArgs {
         if let Some(file) = &self.file {
             return Ok(PlanInput::hypothetical(members_in_file(file)?));
         }
-        let live = ClusterStatus::fetch(&self.admin).map_err(|error| {
+        let live = ClusterStatus::fetch_all(&self.admin).map_err(|error| {
             anyhow!(
                 "{error}\nTo plan without a running cluster, list the nodes: \
                  --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 2,2,1"
@@ -259,7 +259,7 @@ fn clients(text: &str) -> Result<ClientShare> {
 }
 
 /// Returns hypothetical members, named like those of `synod demo`.
-fn hypothetical_members(regions: &[String], nodes: &[usize]) -> Result<Vec<Member>> {
+pub(super) fn hypothetical_members(regions: &[String], nodes: &[usize]) -> Result<Vec<Member>> {
     let count = |position: usize| match nodes {
         [] => Ok(1),
         [all] => Ok(*all),
