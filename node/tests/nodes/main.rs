@@ -19,6 +19,7 @@ mod clients;
 mod compaction;
 mod comparison;
 mod crashes;
+mod custom_quorum_system;
 mod damage;
 mod demo;
 mod drain_and_renewal;
