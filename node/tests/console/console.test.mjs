@@ -43,6 +43,27 @@ async function picture(page, name, options = {}) {
   await page.screenshot({ path: join(process.env.PICTURES, `${name}.png`), animations: "disabled", caret: "hide", ...options });
 }
 
+/**
+ * Waits until the page shows the latencies of the simulated network. The start of the browser and any other load on
+ * this machine delay the nodes, and a screenshot would present that delay as Synod's.
+ */
+async function waitForUndisturbedLatencies(page) {
+  // The demo's simulated round trips in ms, and the latencies of a write in each region that follow from them.
+  const expected = { ".trip": [70, 152, 204], ".waits b": [70, 70, 152], ".waits small": [70, 70, 152] };
+  // The measured latencies are estimated from a histogram, so they are not exact.
+  const tolerance = 0.08;
+  const matches = async ([selector, simulated]) => {
+    const texts = await page.locator(selector).allTextContents();
+    const shown = texts.map((text) => Number(text.match(/[\d.]+/)?.[0])).sort((a, b) => a - b);
+    return simulated.every((ms, index) => Math.abs(shown[index] - ms) <= tolerance * ms);
+  };
+  await until("the latencies are those of an idle machine", async () => {
+    // The page shows a measured latency for the regions whose clients have written in the last minute.
+    for (const index of [0, 2, 4]) await put(demo.nodes[index].clients, "greeting", "hello");
+    return (await Promise.all(Object.entries(expected).map(matches))).every(Boolean);
+  });
+}
+
 before(async () => {
   const program = ["/usr/bin/chromium", "/usr/bin/google-chrome"].find(existsSync);
   assert.ok(program, "please install chromium");
@@ -67,6 +88,7 @@ test("it shows the state of the cluster, its leader, and the parts of a write's 
   assert.equal(await page.locator(".node.voted").count(), 3);
   assert.equal(await page.locator(".nodes tbody tr").count(), 5);
   assert.match(await page.locator('.nodes td[data-name="memory budget"]').first().textContent(), /^[\d.]+ [MG]B of [\d.]+ [MG]B$/);
+  if (process.env.PICTURES) await waitForUndisturbedLatencies(page);
   await picture(page, "light");
   await page.context().close();
 });
