@@ -209,7 +209,11 @@ async fn status_warns_while_the_zones_do_not_allow_the_initial_goal() {
     const WARNING: &str = "warning: the setting initial_goal is not applied yet: ";
     let mut cluster = Cluster::prepare_in_regions(&["us"; 3], "majority");
     cluster.set("initial_goal.survive=zone");
-    cluster.set("advertise.zone=a");
+    for node in 1..=3 {
+        let file = cluster.directory.path().join(format!("n{node}.toml"));
+        let settings = std::fs::read_to_string(&file).expect("the settings");
+        std::fs::write(file, settings.replace("zone-3", "zone-2")).expect("written");
+    }
     cluster.bootstrap().await;
     run_until(&cluster, &["status"], WARNING).await;
 

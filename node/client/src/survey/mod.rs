@@ -21,6 +21,8 @@ pub mod discovery;
 pub mod estimate;
 pub mod keyspace_endpoints;
 pub mod keyspaces;
+#[cfg(test)]
+mod name_tests;
 pub mod placement;
 pub mod reads;
 pub mod region;
