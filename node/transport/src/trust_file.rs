@@ -66,7 +66,7 @@ pub enum ItemError {
     #[error("the PEM section {0} is not supported: convert it with `openssl x509` or `openssl pkcs7 -print_certs`")]
     Unsupported(String),
     /// The data is neither text nor a valid DER item.
-    #[error("this is neither text nor a complete certificate or revocation list in DER: is it truncated, or UTF-16?")]
+    #[error("this is neither UTF-8 text nor a complete certificate or revocation list in DER")]
     Binary,
 }
 
@@ -185,7 +185,8 @@ fn skip_comment<'a>(input: &'a [u8], is_commented_out: &mut bool) -> Result<&'a 
     let length = input.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
     let (line, rest) = input.split_at(length.unwrap_or(input.len()));
 
-    let is_binary = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    // These bytes are DER's most common tags. Comments may have other control characters, such as colour codes.
+    let is_binary = |byte: &u8| *byte <= 0x06;
     if matches!(line, [0x30, 0x81..=0x84, ..]) || line.iter().any(is_binary) {
         return Err(ItemError::Binary);
     }

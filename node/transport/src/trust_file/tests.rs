@@ -42,6 +42,7 @@ fn forms((pem, der): &Item) -> Vec<Vec<u8>> {
         pem.replace('\n', " \n  "),
         format!("\u{feff}{pem}"),
         format!("{pem}\0"),
+        format!("\x1b[1mcomment\x1b[0m\n{pem}"),
         format!("Bag Attributes\n    localKeyID: 01 02\n0 s:CN = Zürich\n---\n{pem}# the end\n"),
         format!("{key}{pem}{}", key.trim_end()),
     ];
