@@ -11,6 +11,7 @@
 //! | `descriptors` | the copies of its descriptor |
 //! | `content` | telling an unreadable object from an unreadable store |
 //! | `records` | checksums, and the markers of forks and of clock skew |
+//! | `lineage` | which history was continued after a recovery |
 //! | `damage` | the records that identify damaged objects |
 //! | `timeline` | what can be restored, computed from the names of objects |
 //! | `restore` | replays a history into a backup file, and verifies it |
@@ -23,6 +24,7 @@ mod damage;
 mod descriptors;
 mod format;
 mod history;
+mod lineage;
 mod recipients;
 mod records;
 mod restore;
@@ -37,6 +39,7 @@ pub use content::Content;
 pub use damage::Damage;
 pub use format::{Descriptor, FORMAT, FormatError, HistoryId, Mark, Point, Segment, SegmentBuilder, SegmentName};
 pub use history::History;
+pub use lineage::{Lineage, LineageState, RunningCluster};
 pub use restore::{
     ArchiveReader, ArchivedSettings, Comparison, Progress, RestoreError, RestoredKeyspace, StateHash, Target,
     Verification, private_directory,

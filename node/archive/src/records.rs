@@ -1,6 +1,5 @@
 //! Small objects that describe the bases and segments of a history.
 
-use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
@@ -31,21 +30,9 @@ impl History {
             .map(drop)
     }
 
-    /// Returns the cluster IDs of those `histories` that another of them has replaced.
-    pub async fn find_replaced(histories: &[History]) -> Result<BTreeSet<u64>, BucketError> {
-        let mut replaced = BTreeSet::new();
-        for new in histories {
-            for old in histories.iter().map(History::id) {
-                if old.id == new.id().id
-                    && old.cluster_id != new.id().cluster_id
-                    && !replaced.contains(&old.cluster_id)
-                    && new.bucket().size(&new.replacement_key(old.cluster_id)).await?.is_some()
-                {
-                    replaced.insert(old.cluster_id);
-                }
-            }
-        }
-        Ok(replaced)
+    /// Returns whether [`History::record_replacement_of`] was called for this cluster ID.
+    pub(crate) async fn has_replaced(&self, cluster_id: u64) -> Result<bool, BucketError> {
+        Ok(self.bucket().size(&self.replacement_key(cluster_id)).await?.is_some())
     }
 
     fn replacement_key(&self, cluster_id: u64) -> String {

@@ -16,18 +16,16 @@ pub(crate) fn summary_json(facts: &BackupSummary) -> serde_json::Value {
     fields
 }
 
-pub(crate) fn format_summary(facts: &BackupSummary) -> String {
+fn format_summary(facts: &BackupSummary) -> String {
+    let (name, id) = (&facts.cluster, facts.cluster_id);
+    format!("cluster     {name} ({id:016x})\n{}", format_state(facts))
+}
+
+/// Returns the lines of the summary that describe the state, and not its origin.
+pub(crate) fn format_state(facts: &BackupSummary) -> String {
     format!(
-        "cluster     {} ({:016x})\nslot        {}\nrevision    {}\ncompacted   {}\nkeys        {}\nrows        {}\nbytes       \
-             {}\nchecksum    {}, ok\n",
-        facts.cluster,
-        facts.cluster_id,
-        facts.slot,
-        facts.revision,
-        facts.compacted,
-        facts.keys,
-        facts.rows,
-        facts.bytes,
-        facts.checksum
+        "slot        {}\nrevision    {}\ncompacted   {}\nkeys        {}\nrows        {}\nbytes       {}\n\
+         checksum    {}, ok\n",
+        facts.slot, facts.revision, facts.compacted, facts.keys, facts.rows, facts.bytes, facts.checksum
     )
 }

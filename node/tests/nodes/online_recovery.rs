@@ -1,5 +1,6 @@
 //! `synod recover --lost` and `--rejoin` on running nodes.
 
+mod abandoned_archive;
 mod evidence;
 mod rejoin;
 mod repeats;

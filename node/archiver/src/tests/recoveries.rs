@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use archive::{History, RestoreError, Target};
+use archive::{History, Lineage, LineageState, RestoreError, Target};
 use storage::machine::RecoveryCommand;
 
 use super::cluster::{Cluster, restore};
@@ -22,7 +22,7 @@ fn resume_with_loss(cluster: &Cluster) {
 
 async fn replaced_ids(cluster: &Cluster) -> BTreeSet<u64> {
     let histories = History::list(&cluster.store.reliable_bucket()).await.unwrap();
-    History::find_replaced(&histories).await.unwrap()
+    Lineage::read(&histories).await.unwrap().replaced()
 }
 
 #[tokio::test(start_paused = true)]
@@ -83,6 +83,24 @@ async fn recover_beside_a_partitioned_side() {
     assert!(!partitioned.store.keys(".snap").await.contains(&first_base));
     partitioned.assert_archived().await;
     recovered.assert_archived().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_side_that_outlives_an_abandoned_recovery_keeps_its_whole_window() {
+    let original = start().await;
+    let recovered = original.start_copy(2, "production");
+    recovered.fence(0x10, 0);
+    resume_with_loss(&recovered);
+    write_segments(&recovered, 4).await;
+    drop(recovered);
+
+    write_segments(&original, 2).await;
+    wait(KEEP.as_secs() + CHECK_SECONDS).await;
+    original.assert_archived().await;
+    assert_eq!(original.leader().metrics.gaps.get(), 0);
+    let histories = History::list(&original.store.reliable_bucket()).await.unwrap();
+    let states = Lineage::resolve(&histories, None).await.unwrap();
+    assert_eq!(Vec::from_iter(states.into_values()), [LineageState::Undecided; 2]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,6 +8,7 @@ use settings::keyspace::DEFAULT;
 
 use super::command_line::PrintedCommand;
 use super::idle;
+use super::lineage::choices;
 use super::live::LiveCluster;
 use super::node_backup::{NodeBackup, hex};
 use super::omissions::Omissions;
@@ -16,7 +17,6 @@ use super::placement::{DestinationState, resolve_unplaced};
 use super::point::target_at_end;
 use super::restore::{RestoreArgs, rebuild, rebuild_allowing_idle, restored_json};
 use super::revisions::RestorePoint;
-use super::source::choices;
 use crate::keyspace::PlacementChoice;
 use crate::output::{print_step, print_step_with};
 use crate::restore::{RestorePolicy, check_restore, fetch_tombstone, placement_of, send_restore};
@@ -44,7 +44,7 @@ impl RebuiltKeyspace {
 }
 
 pub(super) fn restore(args: &RestoreArgs, live: &LiveCluster<'_>, reader: &ArchiveReader) -> Result<()> {
-    let histories = select_cluster(args, reader)?;
+    let histories = select_cluster(args, live, reader)?;
     let cluster = histories
         .first()
         .map(|history| hex(history.id().cluster_id))
@@ -139,8 +139,8 @@ fn write_files(
 }
 
 /// Returns the histories of the one cluster that the options select.
-fn select_cluster(args: &RestoreArgs, reader: &ArchiveReader) -> Result<Vec<History>> {
-    let mut histories = args.source.select(reader, None)?;
+fn select_cluster(args: &RestoreArgs, live: &LiveCluster<'_>, reader: &ArchiveReader) -> Result<Vec<History>> {
+    let mut histories = args.source.select(reader, None, live.running())?;
     if args.to.is_none() {
         // The new cluster may already archive to the same URL.
         let new = NodeBackup::fetch_with_id(&args.admin.nodes).context("no node of the new cluster responded")?;
@@ -258,5 +258,5 @@ fn print_restored(one: &RebuiltKeyspace, place: &str) {
     let (name, summary, time) = (&one.name, &one.restored.summary, one.restored.time);
     let (revision, keys) = (summary.revision, summary.keys);
     let text = format!("{name}: the state of {time} is in {place}, with revision {revision} and {keys} keys");
-    print_step_with("restored", &text, restored_json(name, &one.restored));
+    print_step_with("restored", &text, restored_json(one.history.id(), &one.restored));
 }

@@ -1,7 +1,9 @@
 //! Visits the archives of a cluster, and accounts for every keyspace that should be in one.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, bail};
-use archive::{ArchiveReader, BucketUrl, History, HistoryId, Timeline};
+use archive::{ArchiveReader, BucketUrl, History, HistoryId, Lineage, LineageState, Timeline};
 use clap::Args;
 use storage::machine::Keyspaces;
 
@@ -36,6 +38,8 @@ pub(super) struct Archive {
     pub(super) all: Vec<History>,
     /// The histories that the options select.
     pub(super) selected: Vec<History>,
+    /// The state of each cluster ID that a recovery has begun or replaced.
+    pub(super) lineage: BTreeMap<u64, LineageState>,
 }
 
 /// A keyspace whose current history was not found.
@@ -52,8 +56,8 @@ pub(super) struct Inventory<'a> {
     /// The histories that have not been found yet.
     expected: Vec<ExpectedHistory>,
     visited: Vec<BucketUrl>,
-    /// H15: the cluster IDs that a recovery has replaced, possibly before all keyspaces had a base there.
-    replaced: Vec<u64>,
+    /// H15: the cluster IDs that were replaced or abandoned, possibly before all keyspaces had a base there.
+    ended: Vec<u64>,
     /// Whether the options name the archive of the running cluster.
     is_live_archive: bool,
     has_match: bool,
@@ -76,7 +80,7 @@ impl<'a> Inventory<'a> {
             selection,
             expected: Vec::new(),
             visited: Vec::new(),
-            replaced: Vec::new(),
+            ended: Vec::new(),
             is_live_archive: false,
             has_match: false,
             absent: Vec::new(),
@@ -97,7 +101,7 @@ impl<'a> Inventory<'a> {
         }
         if !inventory.has_match && inventory.failures.is_empty() {
             // These errors say what the archive has instead.
-            source.select(&source.open(live, None)?, selection.name.as_deref())?;
+            source.select(&source.open(live, None)?, selection.name.as_deref(), live.running())?;
             bail!("--skip leaves out every keyspace");
         }
         Ok(inventory)
@@ -145,9 +149,7 @@ impl<'a> Inventory<'a> {
     /// Returns whether only the archived catalogue can tell which keyspaces the cluster of `id` has. A running cluster
     /// says nothing about a copy of its archive.
     pub(super) fn needs_catalogue(&self, id: &HistoryId) -> bool {
-        !(self.source.has_id()
-            || self.replaced.contains(&id.cluster_id)
-            || (self.is_live_archive && self.live.owns(id)))
+        !(self.source.has_id() || self.ended.contains(&id.cluster_id) || (self.is_live_archive && self.live.owns(id)))
     }
 
     fn find_unvisited(&self) -> Option<String> {
@@ -164,11 +166,24 @@ impl<'a> Inventory<'a> {
     ) {
         let visited = opened.and_then(|reader| {
             let all = reader.histories()?;
-            self.replaced.extend(reader.block_on(History::find_replaced(&all))?);
+            let lineage = reader.block_on(Lineage::resolve(&all, self.live.running()))?;
+            for (id, state) in &lineage {
+                if matches!(state, LineageState::Replaced | LineageState::Abandoned) {
+                    self.ended.push(*id);
+                }
+            }
             let mut selected = all.clone();
             selected.retain(|one| self.source.matches(one.id()) && self.selection.contains(&one.id().keyspace));
             self.has_match |= !selected.is_empty();
-            visit(self, &Archive { reader, all, selected })
+            visit(
+                self,
+                &Archive {
+                    reader,
+                    all,
+                    selected,
+                    lineage,
+                },
+            )
         });
         if let Err(error) = visited {
             self.fail(format!("{error:#}"));

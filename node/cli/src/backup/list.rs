@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Result;
-use archive::{ArchiveReader, History, HistoryId, Point, Timeline, Window};
+use archive::{History, HistoryId, LineageState, Point, Timeline, Window};
 use base::space::ByteSize;
 use clap::Args;
 use client::survey::cluster_status::Endpoints;
@@ -41,6 +41,8 @@ struct ListedHistory {
     live: Option<NodeBackup>,
     /// Whether a placement has ended this history.
     is_superseded: bool,
+    /// What has become of its cluster ID, if a recovery has begun or replaced that.
+    lineage: Option<LineageState>,
     /// What the reader must know about the keyspace's placement.
     note: Option<String>,
 }
@@ -57,7 +59,7 @@ impl ListArgs {
             for (history, timeline) in selected.iter().zip(reader.timelines(selected)?) {
                 inventory.record_found(reader.bucket().url(), history.id(), &timeline);
                 let archived = catalogues.get(&history.id().cluster_id).map(Arc::as_ref);
-                let mut one = ListedHistory::new(&cluster, archived, reader, history, timeline);
+                let mut one = ListedHistory::new(&cluster, archived, archive, history, timeline);
                 if !one.windows.is_empty()
                     && let Err(error) = reader.check_descriptor(history)
                 {
@@ -115,10 +117,11 @@ impl ListedHistory {
     fn new(
         cluster: &LiveCluster<'_>,
         archived: Option<&Keyspaces>,
-        reader: &ArchiveReader,
+        archive: &Archive,
         history: &History,
         timeline: Timeline,
     ) -> ListedHistory {
+        let reader = &archive.reader;
         let (id, url) = (history.id(), reader.bucket().url());
         let (name, successor) = (&id.keyspace, cluster.successor(url, id));
         let successor = successor.or_else(|| catalogue::find_successor(archived?, url, id));
@@ -147,6 +150,7 @@ impl ListedHistory {
             timeline,
             live: successor.is_none().then(|| cluster.status(id)).flatten(),
             is_superseded: successor.is_some(),
+            lineage: archive.lineage.get(&id.cluster_id).copied(),
             note,
         }
     }
@@ -157,6 +161,7 @@ impl ListedHistory {
         let mut fields = identity_json(&self.id);
         fields["url"] = json!(self.url);
         fields["superseded"] = json!(self.is_superseded);
+        fields["lineage"] = json!(self.lineage);
         fields["note"] = json!(self.note);
         fields["windows"] = self.windows.iter().map(window).collect();
         fields["ends_in_gap"] = json!(self.timeline.first_detached().is_some());
@@ -204,9 +209,22 @@ fn print_cluster(keyspaces: &[ListedHistory]) {
             lag.unwrap_or_else(|| "-".to_owned()),
         ]);
     }
-    let ListedHistory { id, url, .. } = &keyspaces[0];
+    let ListedHistory { id, url, lineage, .. } = &keyspaces[0];
     println!("cluster {} ({}) at {url}", id.cluster, hex(id.cluster_id));
     println!("{}", table.build().with(Style::sharp()));
+    match lineage {
+        Some(LineageState::Abandoned) => println!(
+            "This is the history of an abandoned recovery. Move it out of the archive: {}/{}-{}",
+            url.trim_end_matches('/'),
+            id.cluster,
+            hex(id.cluster_id)
+        ),
+        Some(LineageState::Replaced) => println!("A recovery has replaced this history."),
+        Some(LineageState::Undecided) => {
+            println!("It is unknown whether this side of a recovery was kept, so a restore needs --cluster.");
+        }
+        Some(LineageState::Continued) | None => {}
+    }
     for listed in keyspaces {
         if let Some(error) = listed.live.as_ref().and_then(|live| live.error.as_ref()) {
             println!("uploads of {} are failing: {error}", listed.id.keyspace);

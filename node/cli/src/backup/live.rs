@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use anyhow::{Result, anyhow};
-use archive::{BucketUrl, HistoryId};
+use archive::{BucketUrl, HistoryId, RunningCluster};
 use client::admin::{AdminClient, calls};
 use client::survey::admin::{in_keyspace, split_keyspace};
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
@@ -127,6 +127,16 @@ impl<'n> LiveCluster<'n> {
             return None;
         }
         Some(describe_successor(current))
+    }
+
+    /// Returns the ID under which the cluster archives. H15: a lost side cannot connect to the survivors of a recovery,
+    /// so a node that reaches all its members is on a side that was kept.
+    pub(super) fn running(&self) -> Option<RunningCluster> {
+        let default = self.default.as_ref().ok()?;
+        Some(RunningCluster {
+            cluster_id: u64::from_str_radix(default.history.as_ref()?, 16).ok()?,
+            is_confirmed: default.reaches_all_members,
+        })
     }
 
     /// Returns whether `id` is a history of this cluster.

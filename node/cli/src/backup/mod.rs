@@ -8,6 +8,7 @@ mod expected;
 mod final_upload;
 mod idle;
 mod inventory;
+mod lineage;
 mod list;
 mod live;
 mod node_backup;

@@ -26,6 +26,9 @@ pub(super) struct NodeBackup {
     pub(super) history: Option<String>,
     pub(super) lag_seconds: f64,
     pub(super) error: Option<String>,
+    /// Whether the node with this status is connected to every member.
+    #[serde(skip)]
+    pub(super) reaches_all_members: bool,
 }
 
 #[derive(Deserialize)]
@@ -33,6 +36,13 @@ struct NodeDocument {
     backup: Option<NodeBackup>,
     #[serde(default)]
     cluster_id: u64,
+    #[serde(default)]
+    members: Vec<MemberLink>,
+}
+
+#[derive(Deserialize)]
+struct MemberLink {
+    connected: bool,
 }
 
 impl NodeBackup {
@@ -44,7 +54,11 @@ impl NodeBackup {
             .map(|endpoint| in_keyspace(split_keyspace(endpoint).0, keyspace));
         let mut client = AdminClient::anonymous(nodes).at(endpoints.collect::<Result<Vec<_>, _>>()?);
         let status: NodeDocument = client.send(&calls::read_status())?;
-        Ok((status.backup.unwrap_or_default(), status.cluster_id))
+        let backup = NodeBackup {
+            reaches_all_members: !status.members.is_empty() && status.members.iter().all(|member| member.connected),
+            ..status.backup.unwrap_or_default()
+        };
+        Ok((backup, status.cluster_id))
     }
 
     /// Returns the backup status of `default`. If the cluster archives, waits until the status has the cluster's ID,

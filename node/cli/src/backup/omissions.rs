@@ -1,7 +1,7 @@
 //! Reports the keyspaces that `synod backup restore --all` leaves out, each with the command that restores it.
 
 use anyhow::{Context, Result, ensure};
-use archive::{ArchiveReader, History, HistoryId, RestoreError, Target, Timestamp};
+use archive::{ArchiveReader, History, HistoryId, Lineage, LineageState, RestoreError, Target, Timestamp};
 use paxos::Slot;
 use settings::keyspace::DEFAULT;
 use settings::shares_provider;
@@ -133,17 +133,15 @@ impl<'a> Omissions<'a> {
     /// Lists a keyspace's own archive, and returns the point to restore from it.
     fn find_target(&self, id: &HistoryId, own: &str) -> Result<Target> {
         let (reader, target) = (self.args.source.open_own(self.live, own)?, self.args.target());
-        let mut histories = reader.histories()?;
-        histories.retain(|history| history.id().id == id.id);
+        let histories = reader.histories()?;
         let history = histories.iter().find(|history| history.id() == id);
         let history = history.context("it is not in that archive")?;
-        // H15: the printed command would select the later history, in which the same slot can have other writes.
+        // H15: the printed command would select another history, in which the same slot can have other writes.
+        let states = reader.block_on(Lineage::resolve(&histories, self.live.running()))?;
+        let state = states.get(&id.cluster_id);
         ensure!(
-            self.args.source.has_cluster_id(id)
-                || !reader
-                    .block_on(History::find_replaced(&histories))?
-                    .contains(&id.cluster_id),
-            "a recovery has replaced this history there. To use it anyway, add --cluster {}",
+            self.args.source.has_cluster_id(id) || state.is_none_or(|state| *state == LineageState::Continued),
+            "a recovery may have replaced this history there. To use it anyway, add --cluster {}",
             hex(id.cluster_id)
         );
         match reader.check_target(history, target) {

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use archive::{ArchiveReader, History, RestoreError, RestoredKeyspace, Target};
+use archive::{ArchiveReader, History, HistoryId, RestoreError, RestoredKeyspace, Target};
 use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 use settings::keyspace::DEFAULT;
@@ -12,6 +12,7 @@ use status::PlacementStatus;
 use super::command_line::PrintedCommand;
 use super::final_upload;
 use super::idle;
+use super::lineage::choices;
 use super::live::LiveCluster;
 use super::node_backup::{NodeBackup, hex};
 use super::origin;
@@ -19,8 +20,8 @@ use super::placement::{DestinationState, RestorePlacement, not_empty};
 use super::point::PointArgs;
 use super::progress::ProgressDisplay;
 use super::revisions::RestorePoint;
-use super::source::{SourceArgs, choices};
-use crate::backup_summary::{format_summary, summary_json};
+use super::source::SourceArgs;
+use crate::backup_summary::{format_state, summary_json};
 use crate::keyspace::backup_text;
 use crate::keyspace_client::AdminTarget;
 use crate::output::print_result;
@@ -105,7 +106,7 @@ impl RestoreArgs {
         let Some(name) = &self.name else {
             return super::cluster::restore(self, &live, &reader);
         };
-        let mut histories = self.source.select(&reader, Some(name))?;
+        let mut histories = self.source.select(&reader, Some(name), live.running())?;
         let tombstone = live.tombstone(name);
         if histories.len() > 1
             && self.keyspace.as_ref() == Some(name)
@@ -165,8 +166,16 @@ impl RestoreArgs {
                 restored
             }
         };
-        let text = format!("time        {}\n{}", restored.time, format_summary(&restored.summary));
-        print_result(text, restored_json(name, &restored));
+        let id = history.id();
+        let text = format!(
+            "time        {}\ncluster     {} ({})\nid          {}\n{}",
+            restored.time,
+            id.cluster,
+            hex(id.cluster_id),
+            hex(id.id),
+            format_state(&restored.summary)
+        );
+        print_result(text, restored_json(id, &restored));
         Ok(())
     }
 
@@ -319,10 +328,13 @@ pub(super) fn rebuild(
 }
 
 /// Returns the summary of the restored state, with its time and settings.
-pub(super) fn restored_json(name: &str, restored: &RestoredKeyspace) -> Value {
+pub(super) fn restored_json(id: &HistoryId, restored: &RestoredKeyspace) -> Value {
     let (mut fields, settings) = (summary_json(&restored.summary), &restored.settings);
     let write_within = settings.keyspaces.reads.write_within();
-    fields["keyspace"] = json!(name);
+    fields["keyspace"] = json!(id.keyspace);
+    // These are the values for `--cluster` and `--id`. The summary's `cluster_id` is the one that clients see.
+    fields["archive_cluster_id"] = json!(hex(id.cluster_id));
+    fields["id"] = json!(hex(id.id));
     fields["time"] = json!(restored.time);
     fields["undated_until"] = json!(restored.undated_until);
     fields["home"] = json!(settings.home);

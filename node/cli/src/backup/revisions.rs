@@ -1,10 +1,11 @@
 //! Keeps a restore from using revisions again that a tombstone or the archive shows to have been served.
 
 use anyhow::Result;
-use archive::{ArchiveReader, History};
+use archive::{ArchiveReader, History, Lineage};
 use storage::machine::{KeyspaceTombstone, RecoveryCommand};
 
 use super::final_upload::last_archived_revision;
+use super::lineage::list_kept;
 use super::live::LiveCluster;
 use crate::restore::{protect_revisions, served_revision};
 
@@ -70,7 +71,7 @@ impl RestorePoint<'_> {
     fn newest_elsewhere(&self, is_selected: impl Fn(&History) -> bool) -> Result<i64> {
         let (reader, id) = (self.reader, self.history.id());
         let (mut newest, mut unarchived_recoveries) = (0, 0);
-        for other in reader.histories()? {
+        for other in list_kept(reader, self.live.running())? {
             if other.id().keyspace != id.keyspace || other.id() == id || !is_selected(&other) {
                 continue;
             }
@@ -79,7 +80,8 @@ impl RestorePoint<'_> {
             // A recovered cluster serves clients before it has uploaded its first base snapshot.
             if end == 0
                 && reader
-                    .block_on(History::find_replaced(&[self.history.clone(), other]))?
+                    .block_on(Lineage::read(&[self.history.clone(), other]))?
+                    .replaced()
                     .contains(&id.cluster_id)
             {
                 newest = newest.max(last_archived_revision(reader, self.history)?);

@@ -4,13 +4,14 @@ use std::ffi::OsStr;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
-use archive::{ArchiveReader, BucketUrl, History, HistoryId};
+use archive::{ArchiveReader, BucketUrl, History, HistoryId, RunningCluster};
 use clap::builder::{StringValueParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{Arg, Args, Command};
 use settings::keyspace::DEFAULT;
 use settings::shares_provider;
 
+use super::lineage::{choices, retain_continued};
 use super::live::{LiveCluster, is_same_archive};
 use super::node_backup::{NodeBackup, hex};
 use crate::bucket_flags::{BucketFlags, non_empty};
@@ -156,9 +157,14 @@ impl SourceArgs {
         Ok(url.or(configured).map(|url| Location { url, flags }))
     }
 
-    /// Returns the histories that match the options and `keyspace`, without those that another of them has replaced in
-    /// a recovery (H15). Fails if there is none.
-    pub(super) fn select(&self, reader: &ArchiveReader, keyspace: Option<&str>) -> Result<Vec<History>> {
+    /// Returns the histories that match the options and `keyspace`. Unless `--cluster` has an ID, these are only those
+    /// that the cluster has continued after its recoveries (H15). Fails if there is none.
+    pub(super) fn select(
+        &self,
+        reader: &ArchiveReader,
+        keyspace: Option<&str>,
+        running: Option<RunningCluster>,
+    ) -> Result<Vec<History>> {
         let (all, url) = (reader.histories()?, reader.bucket().url());
         if all.is_empty() {
             bail!(no_archive(reader));
@@ -172,13 +178,8 @@ impl SourceArgs {
                 choices(reader, &all)?
             );
         }
-        for replaced in reader.block_on(History::find_replaced(&selected))? {
-            eprintln!(
-                "note: using the history since the last recovery; --cluster {} selects an earlier one, which may end \
-                 with writes that were lost",
-                hex(replaced)
-            );
-            selected.retain(|one| one.id().cluster_id != replaced);
+        if !self.has_cluster_id(selected[0].id()) {
+            retain_continued(reader, &all, &mut selected, running)?;
         }
         Ok(selected)
     }
@@ -215,19 +216,4 @@ impl SourceArgs {
 fn no_archive(reader: &ArchiveReader) -> String {
     let url = reader.bucket().url();
     format!("there is no archive at {url}: check the URL, and `synod status` for failing uploads")
-}
-
-/// Returns one line for each history, with the options that select it.
-pub(super) fn choices(reader: &ArchiveReader, histories: &[History]) -> Result<String> {
-    let mut text = String::new();
-    for history in histories {
-        let (id, bases) = (history.id(), reader.block_on(history.bases())?);
-        let since = bases.first().map(|base| format!(", archived since {}", base.name.time));
-        text += &format!("\n  --cluster {}", hex(id.cluster_id));
-        if id.keyspace != DEFAULT {
-            text += &format!(" --id {}", hex(id.id));
-        }
-        text += &format!(": {} of {}{}", id.keyspace, id.cluster, since.unwrap_or_default());
-    }
-    Ok(text)
 }

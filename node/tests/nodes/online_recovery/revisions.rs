@@ -85,7 +85,7 @@ async fn a_keyspace_that_was_lost_with_its_region_is_restored_above_its_bumps() 
 }
 
 /// Writes a key, and waits until it is archived. Returns its revision and the cluster's ID in the archive.
-async fn put_archived(cluster: &Cluster) -> (i64, String) {
+pub(super) async fn put_archived(cluster: &Cluster) -> (i64, String) {
     let revision = put_with_retry(cluster, cluster.members[0].clients, put("k", "v")).await;
     let archived = async || {
         let status: Value = serde_json::from_str(&cluster.members[0].get("/v1/status").await?).ok()?;

@@ -1,7 +1,7 @@
 //! Rebuilds and checks the state to which a keyspace is rolled back. Nothing changes in the cluster.
 
 use anyhow::{Context, Result, bail};
-use archive::{ArchiveReader, BucketUrl, History, RestoredKeyspace, Target};
+use archive::{ArchiveReader, BucketUrl, History, RestoredKeyspace, RunningCluster, Target};
 use backup::RestoreSteps;
 use base::space::ByteSize;
 use settings::keyspace::DEFAULT;
@@ -11,11 +11,11 @@ use super::RollbackArgs;
 use super::keyspace::LiveKeyspace;
 use crate::backup::command_line::PrintedCommand;
 use crate::backup::final_upload::last_archived_revision;
+use crate::backup::lineage::{choices, list_kept};
 use crate::backup::live::{LiveCluster, is_same_archive};
 use crate::backup::node_backup::{NodeBackup, hex};
 use crate::backup::origin;
 use crate::backup::restore::{rebuild, rebuild_allowing_idle};
-use crate::backup::source::choices;
 use crate::restore::{MAX_JOURNAL_BYTES, fetch_tombstone};
 use crate::work_directory::work_directory;
 
@@ -45,7 +45,12 @@ impl RollbackPlan {
         let reader = args.point.add_previous(reader, &args.source, &cluster)?;
         reader.bucket().wait_for_first_response();
         let is_live = match_live_history(args, keyspace)?;
-        let histories = args.source.select(&reader, Some(name))?;
+        // H15: a keyspace returns to its own past, on whichever side of a recovery it is.
+        let running = cluster.running().map(|running| RunningCluster {
+            is_confirmed: true,
+            ..running
+        });
+        let histories = args.source.select(&reader, Some(name), running)?;
         let live: Vec<History> = histories.iter().filter(|history| is_live(history)).cloned().collect();
         let history = match (&live[..], &histories[..]) {
             ([live], _) => live,
@@ -70,7 +75,7 @@ impl RollbackPlan {
                 && !is_live(other)
                 && !tombstone.ids.contains(&id.id)
         };
-        let floor = served_by_lost(&reader, is_lost)?.max(tombstone.revision);
+        let floor = served_by_lost(&reader, &cluster, is_lost)?.max(tombstone.revision);
         Ok(RollbackPlan {
             source: steps.source ^ largest as u64,
             floor: floor.max(restored.summary.revision),
@@ -155,9 +160,14 @@ fn match_live_history(args: &RollbackArgs, keyspace: &LiveKeyspace<'_>) -> Resul
 }
 
 /// Returns a revision above all that were served by the keyspaces of which only an archive is left.
-fn served_by_lost(reader: &ArchiveReader, is_lost: impl Fn(&History) -> bool) -> Result<i64> {
+fn served_by_lost(
+    reader: &ArchiveReader,
+    cluster: &LiveCluster<'_>,
+    is_lost: impl Fn(&History) -> bool,
+) -> Result<i64> {
     let mut served = 0;
-    for history in reader.histories()?.iter().filter(|history| is_lost(history)) {
+    let histories = list_kept(reader, cluster.running())?;
+    for history in histories.iter().filter(|history| is_lost(history)) {
         served = served.max(last_archived_revision(reader, history)?.saturating_add(UNARCHIVED_REVISIONS));
     }
     Ok(served)

@@ -1,0 +1,229 @@
+//! H15: which history the cluster has continued after a recovery with possible loss.
+//!
+//! A recovery records that its history replaces the earlier ones. That does not prove that it has won: an administrator
+//! may abandon it, and keep the original side. Nor does a later end prove that the original side has won, because a lost
+//! side archives until it is fenced. The bucket looks the same in both cases, so only the running cluster can tell.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use crate::{BucketError, History, Timestamp};
+
+/// What has become of a cluster ID that a recovery has begun or replaced.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LineageState {
+    /// The cluster has gone on with it.
+    Continued,
+    /// The continued history has replaced it. It has the earlier states of the cluster.
+    Replaced,
+    /// It belongs to a recovery that the cluster has not kept.
+    Abandoned,
+    /// It is not known which side of a recovery was kept.
+    Undecided,
+}
+
+/// What a running cluster says about itself.
+#[derive(Copy, Clone, Debug)]
+pub struct RunningCluster {
+    /// The ID under which it archives.
+    pub cluster_id: u64,
+    /// Whether it is known not to be the lost side of a recovery.
+    pub is_confirmed: bool,
+}
+
+/// The replacements among the cluster IDs of an archive.
+#[derive(Debug)]
+pub struct Lineage {
+    /// Pairs of a new ID, and one that it has replaced. A recovery records all earlier IDs, not only the last.
+    replacements: BTreeSet<(u64, u64)>,
+}
+
+impl Lineage {
+    /// Reads which of these histories have replaced which others.
+    pub async fn read(histories: &[History]) -> Result<Lineage, BucketError> {
+        let mut replacements = BTreeSet::new();
+        for new in histories {
+            for old in histories.iter().map(History::id) {
+                let pair = (new.id().cluster_id, old.cluster_id);
+                if old.id == new.id().id
+                    && pair.0 != pair.1
+                    && !replacements.contains(&pair)
+                    && new.has_replaced(old.cluster_id).await?
+                {
+                    replacements.insert(pair);
+                }
+            }
+        }
+        Ok(Lineage { replacements })
+    }
+
+    /// Returns the cluster IDs that any recovery has replaced, even an abandoned one.
+    #[must_use]
+    pub fn replaced(&self) -> BTreeSet<u64> {
+        self.replacements.iter().map(|(_, old)| *old).collect()
+    }
+
+    /// Returns the state of each cluster ID that a recovery has begun or replaced. `histories` must have all keyspaces,
+    /// because an idle one does not show how long its cluster has run.
+    pub async fn resolve(
+        histories: &[History],
+        running: Option<RunningCluster>,
+    ) -> Result<BTreeMap<u64, LineageState>, BucketError> {
+        let lineage = Lineage::read(histories).await?;
+        let (replaced, mut states) = (lineage.replaced(), BTreeMap::new());
+        for &first in &replaced {
+            if states.contains_key(&first) {
+                continue;
+            }
+
+            let related = lineage.related_to(first);
+            let continued = match running.filter(|running| related.contains(&running.cluster_id)) {
+                Some(running) if running.is_confirmed || !replaced.contains(&running.cluster_id) => {
+                    Some(running.cluster_id)
+                }
+                Some(_) => None,
+                None => find_last_recovery(histories, &related, &replaced).await?,
+            };
+            states.extend(related.into_iter().map(|id| (id, lineage.state_of(id, continued))));
+        }
+        Ok(states)
+    }
+
+    /// Returns the cluster IDs that replacements connect with `first`, including itself.
+    fn related_to(&self, first: u64) -> BTreeSet<u64> {
+        let mut related = BTreeSet::from([first]);
+        loop {
+            let mut pairs = self.replacements.iter();
+            match pairs.find(|(new, old)| related.contains(new) != related.contains(old)) {
+                Some(&(new, old)) => related.extend([new, old]),
+                None => return related,
+            }
+        }
+    }
+
+    fn state_of(&self, id: u64, continued: Option<u64>) -> LineageState {
+        match continued {
+            None => LineageState::Undecided,
+            Some(continued) if continued == id => LineageState::Continued,
+            Some(continued) if self.replacements.contains(&(continued, id)) => LineageState::Replaced,
+            Some(_) => LineageState::Abandoned,
+        }
+    }
+}
+
+/// Returns the one of the `related` IDs that is not `replaced`, unless there are several, or another one ends later.
+/// The side that is kept after an abandoned recovery always does, because it archives its new members or disks.
+async fn find_last_recovery(
+    histories: &[History],
+    related: &BTreeSet<u64>,
+    replaced: &BTreeSet<u64>,
+) -> Result<Option<u64>, BucketError> {
+    let [last] = Vec::from_iter(related - replaced)[..] else {
+        return Ok(None);
+    };
+
+    let end = read_end(histories, last).await?;
+    for &other in related.intersection(replaced) {
+        if read_end(histories, other).await? > end {
+            return Ok(None);
+        }
+    }
+    Ok(Some(last))
+}
+
+/// Returns the newest time in any keyspace of a cluster, whether or not that point can be restored.
+async fn read_end(histories: &[History], cluster_id: u64) -> Result<Option<Timestamp>, BucketError> {
+    let mut end = None;
+    for history in histories.iter().filter(|history| history.id().cluster_id == cluster_id) {
+        let timeline = history.recent_timeline().await?;
+        let bases = timeline.bases.iter().map(|base| base.name);
+        let marks = timeline.segments.iter().filter_map(|segment| segment.name.point);
+        end = end.max(bases.chain(marks).map(|point| point.time).max());
+    }
+    Ok(end)
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use paxos::Slot;
+
+    use super::LineageState::{Abandoned, Continued, Replaced, Undecided};
+    use super::*;
+    use crate::{Bucket, BucketOptions, HistoryId, Point};
+
+    /// A cluster ID, a keyspace's ID, the time of its last base, and the cluster IDs that it has replaced.
+    type Archived = (u64, u64, u64, &'static [u64]);
+
+    const ORIGINAL: Archived = (1, 0, 10, &[]);
+    const RECOVERED: Archived = (2, 0, 20, &[1]);
+    /// Another keyspace of the original side, which has gone on after the recovered side's last upload.
+    const OUTLIVING: Archived = (1, 7, 30, &[]);
+
+    async fn resolve(archived: &[Archived], running: Option<(u64, bool)>) -> Vec<LineageState> {
+        let dir = tempfile::tempdir().unwrap();
+        let url = format!("file://{}", dir.path().display()).parse().unwrap();
+        let bucket = Bucket::open(&url, &BucketOptions::default()).unwrap();
+        for &(cluster_id, id, seconds, replaced) in archived {
+            let id = HistoryId {
+                cluster: "shop".to_owned(),
+                cluster_id,
+                keyspace: format!("k{id}"),
+                id,
+            };
+            let point = Point {
+                slot: Slot(1),
+                revision: 1,
+                time: Timestamp::from_unix_seconds(1_800_000_000 + seconds),
+            };
+            let history = History::new(bucket.clone(), id);
+            bucket.put(&history.base_key(point), Bytes::new()).await.unwrap();
+            for old in replaced {
+                history.record_replacement_of(*old).await.unwrap();
+            }
+        }
+
+        let running = running.map(|(cluster_id, is_confirmed)| RunningCluster {
+            cluster_id,
+            is_confirmed,
+        });
+        let states = Lineage::resolve(&History::list(&bucket).await.unwrap(), running).await;
+        states.unwrap().into_values().collect()
+    }
+
+    #[tokio::test]
+    async fn a_recovery_that_ends_last_is_continued_and_other_clusters_have_no_state() {
+        let archived = [ORIGINAL, RECOVERED, (3, 0, 40, &[1, 2]), (4, 0, 50, &[])];
+        for running in [None, Some((3, false)), Some((4, true))] {
+            assert_eq!(resolve(&archived, running).await, [Replaced, Replaced, Continued]);
+        }
+    }
+
+    #[tokio::test]
+    async fn only_the_running_cluster_decides_if_the_original_side_ends_last() {
+        for (running, expected) in [
+            (None, [Undecided, Undecided]),
+            (Some((1, true)), [Continued, Abandoned]),
+            (Some((2, false)), [Replaced, Continued]),
+        ] {
+            assert_eq!(resolve(&[ORIGINAL, RECOVERED, OUTLIVING], running).await, expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_cluster_that_may_be_the_lost_side_decides_nothing() {
+        for archived in [&[ORIGINAL, RECOVERED][..], &[ORIGINAL, RECOVERED, OUTLIVING]] {
+            assert_eq!(resolve(archived, Some((1, false))).await, [Undecided; 2]);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_later_recovery_of_the_original_side_does_not_revive_the_abandoned_one() {
+        let archived = [ORIGINAL, RECOVERED, OUTLIVING, (3, 0, 40, &[1])];
+        assert_eq!(resolve(&archived, None).await, [Undecided; 3]);
+        let running = Some((3, false));
+        assert_eq!(resolve(&archived, running).await, [Replaced, Abandoned, Continued]);
+    }
+}
