@@ -40,7 +40,7 @@ async fn an_abandoned_recovery_captures_no_restore() {
     cluster.await_status(0, "it has joined", has_joined).await;
     let continued = put_archived(&cluster).await;
 
-    assert_eq!(restore(&cluster, "").await, continued);
+    assert_eq!(restore(&cluster, "--latest").await, continued);
     run(&cluster, "backup rollback default --latest --yes").await;
     assert!(put_archived(&cluster).await.0 < abandoned.0);
     let list = run(&cluster, "backup list").await;

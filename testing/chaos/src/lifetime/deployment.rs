@@ -20,6 +20,9 @@ pub(super) const CLUSTER: &str = "shop";
 /// The directory of the CA that the keyspaces with their own CA share.
 pub(super) const TENANT: &str = "tenant";
 
+/// The directory of the continuous backup.
+pub(super) const ARCHIVE: &str = "archive";
+
 pub(super) const BACKUP_INTERVAL: Duration = Duration::from_secs(1);
 const VOLUME_BYTES: u64 = 4 << 30;
 const RESERVE_BYTES: u64 = 64 << 20;
@@ -50,7 +53,7 @@ impl Deployment {
     pub(super) fn new(directory: &Path, synod: &Path, old: Option<PathBuf>) -> anyhow::Result<Deployment> {
         let directory = directory.canonicalize()?;
         namespaces::mount_hosts(&directory)?;
-        fs::create_dir(directory.join("archive"))?;
+        fs::create_dir(directory.join(ARCHIVE))?;
         Ok(Deployment {
             connector: Arc::new(Connector::new(&directory)),
             directory,
@@ -112,7 +115,7 @@ impl Deployment {
     /// Gives an initial member the settings that added nodes must inherit.
     pub(super) fn configure(&self, node: u64) -> anyhow::Result<()> {
         let tables = format!(
-            "\n[backup]\nurl = \"file://{}/archive\"\ninterval = \"{BACKUP_INTERVAL:?}\"\n\
+            "\n[backup]\nurl = \"file://{}/{ARCHIVE}\"\ninterval = \"{BACKUP_INTERVAL:?}\"\n\
              [timing]\nheartbeat_interval = \"300ms\"\nelection_timeout = \"1200ms\"\n\
              [storage]\nreserve_bytes = {RESERVE_BYTES}\n\
              [limits]\nmemory_budget = \"256MiB\"\nkeep_slots = 200\n",

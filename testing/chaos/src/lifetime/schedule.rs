@@ -39,6 +39,7 @@ pub(crate) enum Procedure {
     DamageReplica,
     LoseSite,
     Rejoin,
+    AbandonRecovery,
     Restart,
     Upgrade,
 }
@@ -70,6 +71,7 @@ impl Procedure {
             Procedure::DamageReplica => "damage-replica",
             Procedure::LoseSite => "lose-site",
             Procedure::Rejoin => "rejoin",
+            Procedure::AbandonRecovery => "abandon-recovery",
             Procedure::Restart => "restart",
             Procedure::Upgrade => "upgrade",
         }
@@ -131,7 +133,11 @@ impl Lifetime {
         match procedure {
             Procedure::Upgrade => !self.deployment.outdated().is_empty(),
             // The earlier release lacks these features, or has known faults in them.
-            Procedure::Rotate | Procedure::Revoke | Procedure::DamageReplica | Procedure::LoseSite
+            Procedure::Rotate
+            | Procedure::Revoke
+            | Procedure::DamageReplica
+            | Procedure::LoseSite
+            | Procedure::AbandonRecovery
                 if !self.deployment.outdated().is_empty() =>
             {
                 false
@@ -147,6 +153,7 @@ impl Lifetime {
             Procedure::DamageReplica => is_complete,
             Procedure::LoseSite => is_complete && self.regions().len() > 1,
             Procedure::Rejoin => !is_complete,
+            Procedure::AbandonRecovery => is_complete && self.tolerates_a_node,
             _ => true,
         }
     }
@@ -159,7 +166,11 @@ impl Lifetime {
     fn disturb(&mut self, procedure: Procedure) -> DrillResult<bool> {
         let node = *self.random.pick(&self.intent.present());
         // These bring their own failures.
-        let may_fail = self.tolerates_a_node && !matches!(procedure, Procedure::FillDisk | Procedure::Upgrade);
+        let may_fail = self.tolerates_a_node
+            && !matches!(
+                procedure,
+                Procedure::FillDisk | Procedure::Upgrade | Procedure::AbandonRecovery
+            );
         match self.random.below(14) {
             0..=2 => self.disturbance = Some(Disturbance::Kill),
             3 | 4 if may_fail && procedure != Procedure::LoseSite => {
@@ -223,6 +234,7 @@ impl Lifetime {
             Procedure::DamageReplica => self.damage_replica().await,
             Procedure::LoseSite => self.lose_site().await,
             Procedure::Rejoin => self.rejoin().await,
+            Procedure::AbandonRecovery => self.abandon_recovery().await,
             Procedure::Restart => self.restart(false).await,
             Procedure::Upgrade => self.restart(true).await,
         }

@@ -45,7 +45,7 @@ pub(super) struct Writer {
 /// A writer with its task, which ends when this is dropped.
 pub(super) struct RunningWriter {
     pub(super) writer: Arc<Writer>,
-    _task: JoinSet<()>,
+    task: JoinSet<()>,
 }
 
 impl super::Lifetime {
@@ -59,10 +59,23 @@ impl super::Lifetime {
             ledger: Mutex::new(ledger),
             token: Mutex::default(),
         });
-        let mut _task = JoinSet::new();
-        _task.spawn(writer.clone().run(self.timing.fork()));
-        self.writers
-            .insert(keyspace.to_owned(), RunningWriter { writer, _task });
+        let mut task = JoinSet::new();
+        task.spawn(writer.clone().run(self.timing.fork()));
+        self.writers.insert(keyspace.to_owned(), RunningWriter { writer, task });
+    }
+
+    /// Stops the periodic writes. The checks can still use the writers.
+    pub(super) async fn pause_writers(&mut self) {
+        for running in self.writers.values_mut() {
+            running.task.shutdown().await;
+        }
+    }
+
+    /// Undoes [`Self::pause_writers`].
+    pub(super) fn resume_writers(&mut self) {
+        for RunningWriter { writer, task } in self.writers.values_mut() {
+            task.spawn(writer.clone().run(self.timing.fork()));
+        }
     }
 }
 

@@ -21,7 +21,7 @@ const BACKUP_RESTORES: &str = "the backup restores what clients have read";
 
 impl Lifetime {
     /// Writes to a keyspace at a node.
-    async fn write_at(&self, name: &str, node: u64) -> anyhow::Result<()> {
+    pub(super) async fn write_at(&self, name: &str, node: u64) -> anyhow::Result<()> {
         if let Some(running) = self.writers.get(name) {
             return running
                 .writer
@@ -38,7 +38,7 @@ impl Lifetime {
     }
 
     /// Reads and checks all keys at a node. Returns their revision and their number.
-    async fn read_at(&self, name: &str, node: u64) -> CheckResult<(i64, usize)> {
+    pub(super) async fn read_at(&self, name: &str, node: u64) -> CheckResult<(i64, usize)> {
         let writer = &self.writers[name].writer;
         let read = async { writer.read(&writer.connect(node).await?).await }.await;
         read.map_err(|error| mismatch(STATUS_AGREES, format!("cannot read {name} at n{node}: {error:#}")))

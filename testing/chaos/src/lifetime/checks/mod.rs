@@ -2,6 +2,7 @@
 
 mod access;
 mod data;
+mod lineage;
 mod risks;
 mod settings;
 

@@ -103,6 +103,11 @@ impl Lifetime {
 
     pub(in crate::lifetime) async fn replace_disk(&mut self) -> DrillResult<bool> {
         let node = self.pick_running();
+        self.join_with_empty_disk(node).await.map(|()| true)
+    }
+
+    /// Discards a node's disk, and waits until the cluster has admitted the empty one.
+    pub(super) async fn join_with_empty_disk(&mut self, node: u64) -> DrillResult {
         let before = self
             .await_check(async |this| this.check_incarnation(node, 0).await)
             .await?;
@@ -121,13 +126,13 @@ impl Lifetime {
             if self.intent.keyspace_names(true).is_empty() {
                 self.await_check(async |this| this.check_incarnation(node, before).await)
                     .await?;
-                return Ok(true);
+                return Ok(());
             }
             self.deployment.kill(node);
             self.require(&format!("member replace n{node}")).await?;
             self.start_with_document(node).await?;
         }
-        Ok(true)
+        Ok(())
     }
 
     pub(in crate::lifetime) async fn replace_machine(&mut self) -> DrillResult<bool> {

@@ -1,5 +1,6 @@
 //! The procedures, with the commands of the manual. Each returns false if the cluster has refused it.
 
+mod abandonment;
 mod backups;
 mod bootstrap;
 mod credentials;

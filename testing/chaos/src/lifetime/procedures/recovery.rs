@@ -44,7 +44,7 @@ impl Lifetime {
     }
 
     /// Makes only these nodes run.
-    fn run_only(&mut self, nodes: &[u64]) -> DrillResult {
+    pub(super) fn run_only(&mut self, nodes: &[u64]) -> DrillResult {
         self.log(&format!("  only {} run", join_names(nodes, ", ")));
         let running = self.deployment.running();
         for node in running.iter().filter(|node| !nodes.contains(node)) {
