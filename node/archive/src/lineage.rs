@@ -1,8 +1,8 @@
 //! H15: which history the cluster has continued after a recovery with possible loss.
 //!
 //! A recovery records that its history replaces the earlier ones. That does not prove that it has won: an administrator
-//! may abandon it, and keep the original side. Nor does a later end prove that the original side has won, because a lost
-//! side archives until it is fenced. The bucket looks the same in both cases, so only the running cluster can tell.
+//! may abandon it, and keep the original side. Nor does a later end prove that the original side has won, because a
+//! lost side archives until it is fenced. The bucket looks the same in both cases, so only a running cluster can tell.
 
 use std::collections::{BTreeMap, BTreeSet};
 
