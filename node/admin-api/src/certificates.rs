@@ -1,12 +1,19 @@
 //! The certificates and CAs that a node has loaded.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use control::verdict::CertificateKind;
 use serde::{Deserialize, Serialize};
 
 /// A `GET` returns [`LoadedCertificates`].
 pub const PATH: &str = "/v1/certificates";
+
+/// A `GET` returns a list of [`RecentClient`]. It needs the role `viewer`, because it reveals addresses.
+pub const CLIENTS_PATH: &str = "/v1/certificates/clients";
+
+/// How long a node remembers a client without a connection, in seconds.
+pub const CLIENT_HISTORY_SECONDS: u64 = 25 * 3600;
 
 /// What one node uses, which may be older than its files.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -20,6 +27,11 @@ pub struct LoadedCertificates {
     /// Describes each file of the client port or the admin port that the node has rejected.
     #[serde(default)]
     pub errors: Vec<String>,
+    /// The revoked serial numbers in hexadecimal, by the key ID of the CA that has signed their list. 0.6.0 does not
+    /// report them.
+    pub revoked_serials: Option<BTreeMap<String, BTreeSet<String>>>,
+    /// How far back the node knows all its clients, at most [`CLIENT_HISTORY_SECONDS`]. 0.6.0 does not report it.
+    pub client_history_seconds: Option<u64>,
 }
 
 /// One use of a certificate.
@@ -37,8 +49,27 @@ pub struct LoadedCertificate {
     pub key_id: String,
     /// The key ID of its issuer, if that is in `certificates.ca_file`.
     pub issuer_key_id: Option<String>,
+    /// The first second of its validity, as a Unix timestamp. 0.6.0 does not report it.
+    pub not_before: Option<i64>,
     /// The last second of its validity, as a Unix timestamp.
     pub not_after: i64,
+}
+
+/// A certificate that a client has recently used at one node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RecentClient {
+    /// The common name, or else the whole subject.
+    pub name: String,
+    /// The port: `client_tls` or `http_tls`.
+    pub port: String,
+    /// The keyspace whose own CA has admitted the client.
+    pub keyspace: Option<String>,
+    /// The key ID of its issuer, if that is in `certificates.ca_file`.
+    pub issuer_key_id: Option<String>,
+    /// The source address of the last connection.
+    pub address: SocketAddr,
+    /// The milliseconds since it was last seen, or `None` while a connection is open.
+    pub idle_ms: Option<u64>,
 }
 
 impl LoadedCertificate {

@@ -5,9 +5,10 @@
 //!
 //! * [`renew`], [`revoke`], [`rotate`], [`status`]: the commands of those names
 //! * [`loaded`]: asks the nodes what they have loaded
-//! * [`readiness`]: whether the next step of a rotation would cut a node or a client off
+//! * [`readiness`], [`old_clients`]: whether the next step of a rotation would cut a node or a client off
 
 mod loaded;
+mod old_clients;
 mod readiness;
 mod renew;
 mod revoke;
@@ -26,6 +27,8 @@ use quorum::NodeId;
 use serde_json::json;
 use transport::Identity;
 
+use crate::init::freshness;
+use crate::init::membership::MembershipOptions;
 use crate::output::{format_warnings, print_result};
 
 /// Creates and rotates a CA, and issues, renews and revokes certificates
@@ -107,6 +110,8 @@ struct NodeArgs {
     /// Replaces an existing certificate
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    membership: MembershipOptions,
 }
 
 #[derive(Debug, clap::Args)]
@@ -130,6 +135,8 @@ struct ClientArgs {
     /// Replaces an existing certificate
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    membership: MembershipOptions,
 }
 
 /// Runs `synod certs` and prints what it wrote.
@@ -145,7 +152,7 @@ pub(super) fn run(args: Args) -> Result<()> {
                 &[],
             );
         }
-        Command::Node(args) => issue_node(&args)?,
+        Command::Node(args) => issue_node(&args, freshness::check_path(&args.membership, &args.dir)?)?,
         Command::Renew(args) => renew::run(args)?,
         Command::Revoke(args) => revoke::run(&args)?,
         Command::RotateCa(args) => rotate::run(&args)?,
@@ -155,20 +162,21 @@ pub(super) fn run(args: Args) -> Result<()> {
             if !has_ca(&args.dir) && has_ca(&args.dir.join(CA_DIR)) {
                 args.dir.push(CA_DIR);
             }
+            let mut warnings = freshness::check_path(&args.membership, &args.dir)?;
             let authority = match &args.cluster {
                 Some(cluster) => CertificateAuthority::load(&args.dir, cluster)?,
                 None => CertificateAuthority::load_any(&args.dir)?,
             };
             let issued = authority.issue_client(&args.name, args.days)?;
             let files = issued.write_client(&args.dir, &args.name, args.force)?;
-            let warning = authority.expiry_warning(args.days);
-            print_written(&files, &format!(" for client {}", args.name), warning.as_slice());
+            warnings.extend(authority.expiry_warning(args.days));
+            print_written(&files, &format!(" for client {}", args.name), &warnings);
         }
     }
     Ok(())
 }
 
-fn issue_node(args: &NodeArgs) -> Result<(), CertsError> {
+fn issue_node(args: &NodeArgs, mut warnings: Vec<String>) -> Result<(), CertsError> {
     let identity = Identity::new(&args.cluster, NodeId(args.node), &args.region)
         .map_err(|error| CertsError::InvalidName(error.to_string()))?;
     let authority = CertificateAuthority::load(&args.dir, &args.cluster)?;
@@ -181,7 +189,7 @@ fn issue_node(args: &NodeArgs) -> Result<(), CertsError> {
     };
     let issued = authority.reissue(&identity, &hosts, args.days, &previous)?;
     let files = issued.write(&args.dir, &identity, args.force)?;
-    let mut warnings = Vec::from_iter(authority.expiry_warning(args.days));
+    warnings.extend(authority.expiry_warning(args.days));
     let dropped = Vec::from_iter(known.into_iter().filter(|host| !hosts.contains(host)));
     if !dropped.is_empty() {
         warnings.push(format!(

@@ -1,6 +1,6 @@
 //! The client certificates beside a CA, and their revocation list.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use x509_parser::prelude::{FromDer, X509Name};
 use crate::certs::{
     CLOCK_SKEW_ALLOWANCE, CertificateFiles, CertsError, DAY, IssuedCertificate, ca_common_name, file_error,
 };
-use crate::inspect::{CertificateSummary, format_name};
+use crate::inspect::{CertificateSummary, format_name, to_hex};
 use crate::staged_file::StagedFile;
 use crate::{ClusterDirectory, LayoutError, bundle};
 
@@ -56,6 +56,23 @@ impl ClusterDirectory {
         Ok(found)
     }
 
+    /// Returns the names of the clients to which these CAs have issued a certificate here that is still valid.
+    pub fn list_client_names(&self, cas: &[CertificateSummary]) -> Result<BTreeSet<String>, CertsError> {
+        let (revoked, mut all) = (self.read_revoked()?, Vec::new());
+        let present = self.list_client_files()?.into_values();
+        for path in present.chain([self.ca_dir.join(REPLACED_FILE)]) {
+            all.extend(bundle::parse(&bundle::read_or_empty(&path)?));
+        }
+        all.retain(|one| !one.is_expired() && !revoked.contains_key(&one.serial));
+        all.retain(|one| cas.iter().any(|ca| one.is_issued_by(ca)));
+        Ok(all.into_iter().map(|one| one.name).collect())
+    }
+
+    /// Returns the serial numbers in the revocation list, in hexadecimal.
+    pub fn revoked_serials(&self) -> Result<BTreeSet<String>, CertsError> {
+        Ok(self.read_revoked()?.keys().map(|serial| to_hex(serial)).collect())
+    }
+
     /// Adds client certificates to the revocation list, and returns its path.
     pub fn revoke(&self, certificates: &[CertificateSummary]) -> Result<PathBuf, LayoutError> {
         let (mut revoked, now) = (self.read_revoked()?, unix_time());
@@ -94,26 +111,31 @@ impl ClusterDirectory {
     /// Issues the usable client certificates of the `old` CAs again, with new keys. Returns the written files.
     pub(crate) fn reissue_clients(&self, old: &[CertificateSummary]) -> Result<Vec<PathBuf>, CertsError> {
         let (revoked, mut written) = (self.read_revoked()?, Vec::new());
-        let entries = fs::read_dir(&self.ca_dir).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-        for entry in entries.map_err(file_error("read", &self.ca_dir))? {
-            let file = entry.file_name().to_string_lossy().into_owned();
-            let Some(name) = file.strip_prefix("client-").and_then(|rest| rest.strip_suffix(".pem")) else {
-                continue;
-            };
+        for (name, path) in self.list_client_files()? {
             let is_due = |one: &CertificateSummary| {
                 let is_usable = !one.is_expired() && !revoked.contains_key(&one.serial);
                 one.is_issued_by_synod && is_usable && old.iter().any(|ca| one.is_issued_by(ca))
             };
-            let present = bundle::parse(&bundle::read_certificates(&entry.path())?)
-                .into_iter()
-                .next();
+            let present = bundle::parse(&bundle::read_certificates(&path)?).into_iter().next();
             if let Some(present) = present.filter(is_due) {
                 let issued = self.ca.reissue_client(&present)?;
-                let files = issued.write_client(&self.ca_dir, name, true)?;
+                let files = issued.write_client(&self.ca_dir, &name, true)?;
                 written.extend([files.certificate, files.key]);
             }
         }
         Ok(written)
+    }
+
+    /// Returns the paths of the clients' certificates, by the name in them.
+    fn list_client_files(&self) -> Result<BTreeMap<String, PathBuf>, CertsError> {
+        let entries = fs::read_dir(&self.ca_dir).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+        let entries = entries.map_err(file_error("read", &self.ca_dir))?;
+        let files = entries.iter().filter_map(|entry| {
+            let file = entry.file_name().to_string_lossy().into_owned();
+            let name = file.strip_prefix("client-")?.strip_suffix(".pem")?;
+            Some((name.to_owned(), entry.path()))
+        });
+        Ok(files.collect())
     }
 
     fn is_issuer_of(&self, certificate: &CertificateSummary) -> bool {

@@ -117,8 +117,19 @@ impl CertificateSummary {
 }
 
 pub(crate) fn sha256(data: &[u8]) -> String {
-    let hashed = digest(&SHA256, data);
-    hashed.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    to_hex(digest(&SHA256, data).as_ref())
+}
+
+/// Formats a digest or a serial number in hexadecimal.
+#[must_use]
+pub fn to_hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Returns the start of the validity of a certificate from this crate, given its end and its lifetime.
+#[must_use]
+pub fn start_of_validity(not_after: i64, days: u32) -> i64 {
+    not_after.saturating_sub((DAY * days + CLOCK_SKEW_ALLOWANCE).as_secs().cast_signed())
 }
 
 pub(crate) fn format_name(name: &X509Name<'_>) -> String {

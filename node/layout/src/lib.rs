@@ -43,7 +43,7 @@ use std::path::PathBuf;
 pub use addition::{AddedNode, NewNode};
 pub use directory::{ClusterDirectory, find_previous_certificates};
 pub use existing_node::AdminAccess;
-pub use files::{CA_DIR, LayoutError, NODE_DAYS, SETTINGS_FILE, TOKEN_FILE};
+pub use files::{CA_DAYS, CA_DIR, LayoutError, NODE_DAYS, SETTINGS_FILE, TOKEN_FILE};
 use quorum::{Configuration, Incarnation, Member, NodeId, Proposal, Role};
 pub use renewal::{RenewalRequest, RenewedCertificate};
 pub use rotation::{Rotation, RotationStep};

@@ -199,6 +199,25 @@ impl ClusterDirectory {
         Ok(bundle::parse(&text))
     }
 
+    /// Returns every certificate of this cluster's past, present and next CA that the directory has. It skips damaged
+    /// files, which the commands that need them report.
+    #[must_use]
+    pub fn known_cas(&self) -> Vec<CertificateSummary> {
+        let mut known = self.trusted_cas();
+        known.extend(self.retired_cas().unwrap_or_default());
+        known.extend(
+            self.node_dirs
+                .keys()
+                .flat_map(|node| self.read_node_cas(*node).unwrap_or_default()),
+        );
+        if let Ok(Some(rotation)) = self.rotation() {
+            known.extend(rotation.old.into_iter().chain([rotation.new]));
+        }
+        let name = ca_common_name(self.ca.cluster());
+        known.retain(|ca| ca.name == name);
+        known
+    }
+
     fn rotating_nodes(&self) -> BTreeSet<NodeId> {
         &self.nodes_with_certificates() - &self.find_removed_nodes()
     }

@@ -68,7 +68,7 @@ pub(super) async fn serve(
     let _audit_log = audit::AuditLog::start(&settings, &node.registry).map_err(during("cannot start the audit log"))?;
     stop_signal.enable_graceful_shutdown();
     let logs = node.cluster_logs(&group);
-    let (renewals, loaded) = node.spawn_certificate_tasks(&logs, &ports, certificates);
+    let (renewals, loaded) = node.spawn_certificate_tasks(&logs, &ports, certificates, start.bootstrap);
     node.spawn_removal_tasks(&logs);
     let services = node.service_builder(logs, &ports, renewals, loaded);
     node.run(group, roster, services, ports, start.on_ready, stop_signal)
@@ -183,6 +183,7 @@ impl Node {
         logs: &ClusterLogs,
         ports: &BoundPorts,
         certificates: CertificateContents,
+        bootstrap: bool,
     ) -> (RenewalMetrics, CertificateSources) {
         let (settings, transport, stopping) = (&self.settings, &self.parts.transport, &self.parts.stopping);
         tokio::spawn(revoked_nodes::enforce(
@@ -204,6 +205,7 @@ impl Node {
         let sources = CertificateSources {
             peer: peer_files,
             ports: [ports.client_tls.clone(), ports.http_tls.clone()],
+            restarted_at: (!bootstrap).then(std::time::Instant::now),
         };
         let expiry_monitor = ExpiryMonitor {
             sources: sources.clone(),

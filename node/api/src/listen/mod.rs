@@ -65,7 +65,7 @@ pub use socket::ClientSocket;
 pub use tenant_list::TENANTS_FILE;
 pub use tls::{PortTls, TlsError, TlsLoadError};
 pub use traffic::{TrafficCounter, TrafficMetrics};
-pub use used_certificates::PortCertificates;
+pub use used_certificates::{PortCertificates, RecentCertificate};
 
 /// The length of the accept queue. It is long because all clients of a cluster may reconnect at once. The kernel may
 /// cap it (`net.core.somaxconn`).

@@ -75,6 +75,26 @@ impl Revocations {
         let entries = lists.flat_map(|one| one.list.revoked.keys().map(|serial| (&one.list.issuer, serial)));
         BTreeSet::from_iter(entries).len()
     }
+
+    /// Returns the serial numbers in each list that one of the CAs has signed, with that CA.
+    pub(super) fn list_serials(&self) -> Vec<(CertificateDer<'static>, Vec<Vec<u8>>)> {
+        let serials = |one: &LoadedList| one.list.revoked.keys().cloned().collect();
+        let lists = self.lists.iter();
+        lists
+            .filter_map(|one| Some((self.find_signer(one)?.clone(), serials(one))))
+            .collect()
+    }
+
+    fn find_signer<'a>(&self, loaded: &'a LoadedList) -> Option<&'a CertificateDer<'static>> {
+        let find = || self.cas.iter().find(|ca| loaded.is_signed_by(ca)).cloned();
+        loaded.signer.get_or_init(find).as_ref()
+    }
+}
+
+impl LoadedList {
+    fn is_signed_by(&self, ca: &CertificateDer<'_>) -> bool {
+        parse_certificate(ca).is_ok_and(|ca| self.list.is_signed_by(&ca))
+    }
 }
 
 impl RevocationCheck {
@@ -98,11 +118,9 @@ impl RevocationCheck {
         certificate: &X509Certificate<'_>,
         intermediates: &[CertificateDer<'_>],
     ) -> bool {
-        let has_signed = |ca: &CertificateDer<'_>| parse_certificate(ca).is_ok_and(|ca| loaded.list.is_signed_by(&ca));
         let has_issued = |ca: &CertificateDer<'_>| is_signed_by(certificate, std::slice::from_ref(ca));
-        let find_signer = || self.revocations.cas.iter().find(|ca| has_signed(ca)).cloned();
 
-        if let Some(signer) = loaded.signer.get_or_init(find_signer) {
+        if let Some(signer) = self.revocations.find_signer(loaded) {
             // During a rotation, the new key signs the revocations of the old one, and both are trusted.
             let is_random = certificate.raw_serial().len() >= RANDOM_SERIAL_BYTES;
             return has_issued(signer) || is_random && self.trusted.iter().any(|ca| have_same_key(ca, signer));
@@ -114,7 +132,7 @@ impl RevocationCheck {
             InstalledFor::Keyspace(name) => self.keyspace.as_ref() == Some(name),
             InstalledFor::Others => false,
         };
-        is_installed || intermediates.iter().any(|ca| has_issued(ca) && has_signed(ca))
+        is_installed || intermediates.iter().any(|ca| has_issued(ca) && loaded.is_signed_by(ca))
     }
 }
 

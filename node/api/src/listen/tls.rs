@@ -500,7 +500,9 @@ impl PortTls {
             chain: contents.certificate,
             trusted: contents.ca,
             keyspaces: keyspaces.filter_map(|(name, ca)| Some((name, ca.ok()?))).collect(),
+            revoked_serials: configs.revocations.list_serials(),
             clients: self.clients.list(),
+            evicted_client_age: self.clients.evicted_client_age(),
         }
     }
 
@@ -531,7 +533,7 @@ impl PortTls {
         let connection = chain
             .first()
             .zip(expires_at)
-            .map(|(leaf, expires_at)| self.clients.record(tenant, name.clone(), leaf, expires_at));
+            .map(|(leaf, expires_at)| self.clients.record(tenant, name.clone(), leaf, expires_at, client));
         let rejected = async move {
             let _connection = connection;
             let is_revoked = |revoked: &Arc<RevokedNodes>| node.as_ref().is_some_and(|node| revoked.contains(node));

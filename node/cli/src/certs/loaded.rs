@@ -13,6 +13,7 @@ use quorum::NodeId;
 use serde::de::DeserializeOwned;
 use status::{KeyspaceStatus, NodeStatus};
 
+use crate::init::freshness::OUTDATED;
 use crate::init::membership::{DirectoryEndpoints, belongs_to, is_current, survey};
 
 /// Why a node has not answered a query.
@@ -33,6 +34,8 @@ pub(super) struct NodeReport {
     pub(super) name: String,
     /// What it has loaded, or why that is unknown.
     pub(super) loaded: Result<LoadedCertificates, QueryError>,
+    /// Its admin port and its uptime in seconds, if it has responded.
+    pub(super) contact: Option<(String, u64)>,
 }
 
 /// The responses of all members.
@@ -89,6 +92,7 @@ impl ClusterReport {
             report.nodes.entry(node).or_insert_with(|| NodeReport {
                 name: format!("n{node}"),
                 loaded: Err(QueryError::NoResponse),
+                contact: None,
             });
         }
         Ok(report)
@@ -113,12 +117,14 @@ impl ClusterReport {
     fn ask_members(live: &ClusterStatus, timeout: Duration) -> ClusterReport {
         let nodes = live.newest().members().iter().map(|member| {
             let is_member = |status: &NodeStatus| status.node == member.node && !live.is_earlier_incarnation(status);
-            let loaded = match live.nodes.iter().find(|(_, status)| is_member(status)) {
+            let found = live.nodes.iter().find(|(_, status)| is_member(status));
+            let contact = found.map(|(endpoint, status)| (endpoint.clone(), status.uptime_seconds));
+            let loaded = match found {
                 Some((endpoint, _)) => fetch_json(endpoint, PATH, timeout),
                 None => Err(QueryError::NoResponse),
             };
             let name = member.name.clone();
-            (member.node, NodeReport { name, loaded })
+            (member.node, NodeReport { name, loaded, contact })
         });
         let newest = live.most_current().node;
         let endpoint = live.nodes.iter().find(|(_, status)| status.node == newest);
@@ -135,10 +141,6 @@ impl ClusterReport {
         }
     }
 }
-
-/// The advice for a directory that may be older than the cluster's CA.
-pub(super) const OUTDATED: &str =
-    "If the CA was rotated with another copy of the directory, use that one: these files would bring the old CA back";
 
 fn fetch_json<T: DeserializeOwned>(endpoint: &str, path: &str, timeout: Duration) -> Result<T, QueryError> {
     match get(endpoint, path, timeout) {

@@ -50,6 +50,17 @@ impl RotationKeys {
         Some(format!("{text} {}", Vec::from_iter(settings).join(", ")))
     }
 
+    /// Returns whether a key ID is that of an old CA.
+    pub(super) fn is_old(&self, key_id: Option<&String>) -> bool {
+        key_id.is_some_and(|key_id| self.old.contains(key_id))
+    }
+
+    /// Returns whether a port of a node accepts client certificates of the old CA.
+    pub(super) fn accepts_old_clients(&self, loaded: &LoadedCertificates) -> bool {
+        let mut cas = loaded.certificates.iter().filter(|one| one.is_trusted_ca());
+        cas.any(|one| one.kind != CertificateKind::Ca && self.old.contains(&one.key_id))
+    }
+
     /// Returns the number of client certificates of the old CA that a node has seen recently.
     pub(super) fn count_old_clients(&self, loaded: &LoadedCertificates) -> usize {
         self.old.iter().filter_map(|key| loaded.clients.get(key)).sum()
@@ -72,6 +83,7 @@ mod tests {
             fingerprint: String::new(),
             key_id: (*key).to_owned(),
             issuer_key_id: Some((*key).to_owned()),
+            not_before: None,
             not_after: 0,
         };
         let loaded = LoadedCertificates {

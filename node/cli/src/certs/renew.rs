@@ -8,9 +8,9 @@ use layout::{ClusterDirectory, NODE_DAYS, RenewalRequest};
 use quorum::NodeId;
 use serde_json::json;
 
-use super::loaded::{ClusterReport, OUTDATED};
 use super::{abbreviate, parse_node};
 use crate::advice::quote;
+use crate::init::freshness::{self, OUTDATED};
 use crate::init::helm::{describe_upgrade, upgrade_commands};
 use crate::init::membership::MembershipOptions;
 use crate::output::{format_warnings, print_result_with_advice};
@@ -18,7 +18,8 @@ use crate::output::{format_warnings, print_result_with_advice};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Each node gets a new key, and a certificate with the same names, even if the old one has expired. Without --node, the \
-command asks the cluster for its members, and skips removed nodes; without a response, it relies on the directory. If \
+command asks the cluster for its members, and skips removed nodes. It refuses a directory that is older than the \
+cluster; without a response, it warns and relies on it. If \
 it is interrupted, repeat it. For a cluster in Kubernetes, it rewrites each region's secrets.yaml, and prints the \
 commands that apply them.
 
@@ -49,11 +50,13 @@ pub(super) struct RenewArgs {
 pub(super) fn run(args: RenewArgs) -> Result<()> {
     let mut directory = ClusterDirectory::open(&args.dir)?;
     let (mut warnings, mut removed) = (Vec::new(), Vec::new());
+    // Only the directory of a cluster on machines knows where its nodes run.
+    if args.node.is_empty() && !directory.peer_addresses().is_empty() {
+        warnings.extend(check_members(&args.membership, &mut directory)?);
+    } else {
+        warnings.extend(freshness::check(&args.membership, &directory)?);
+    }
     if args.node.is_empty() {
-        // The directory of `synod certs ca` does not know where its nodes run.
-        if !directory.peer_addresses().is_empty() {
-            warnings.extend(check_members(&args.membership, &mut directory)?);
-        }
         warnings.extend(directory.find_missing_nodes()?.iter().map(|node| {
             format!(
                 "n{node} is not in {}, and was not renewed. If it is still a member, copy its directory back, \
@@ -127,15 +130,14 @@ pub(super) fn run(args: RenewArgs) -> Result<()> {
     Ok(())
 }
 
-/// Records the present members. Returns a warning if they are unknown, or do not trust the directory's CA.
+/// Records the present members. Returns a warning if they are unknown.
 fn check_members(options: &MembershipOptions, directory: &mut ClusterDirectory) -> Result<Option<String>> {
-    if let Some(reason) = options.update(directory)? {
-        return Ok(Some(format!(
+    let unverified = freshness::check_and_record_members(options, directory)?;
+    Ok(unverified.map(|reason| {
+        format!(
             "could not verify the present members ({reason}), so removed nodes may have been renewed too. {OUTDATED}"
-        )));
-    }
-    let report = ClusterReport::fetch(&options.nodes, Some(directory))?;
-    Ok(report.find_distrust(directory, |_, _| false))
+        )
+    }))
 }
 
 /// Warns of the CAs that the nodes trust once they get these files. An administrator may have removed them there.

@@ -8,13 +8,17 @@ use layout::inspect::CertificateSummary;
 use serde_json::json;
 use transport::pem;
 
+use crate::init::freshness;
 use crate::init::helm::upgrade_commands;
-use crate::output::print_result;
+use crate::init::membership::MembershipOptions;
+use crate::output::{format_warnings, print_result};
 
 /// Where the chart mounts the list from the value `certificateFiles`.
 const CRL_IN_POD: &str = "/etc/synod/certificates/crl.pem";
 
 #[derive(Debug, clap::Args)]
+// --cert names the certificate to revoke.
+#[command(mut_arg("cert", |flag| flag.long("client-cert")))]
 #[command(group = clap::ArgGroup::new("client").required(true), after_help = "\
 The command only writes crl.pem beside the CA. A node rejects the certificates, and closes their connections, once it \
 has that file: as NAME.crl in client_tls.keyspace_ca_dir for the CA of the keyspace NAME, or else as client_crl_file. \
@@ -32,12 +36,15 @@ pub(super) struct RevokeArgs {
     #[arg(long, value_name = "NAME", group = "client")]
     name: Option<String>,
     /// Revokes the client certificates in this file
-    #[arg(long, value_name = "FILE", group = "client")]
+    #[arg(id = "revoked", long = "cert", value_name = "FILE", group = "client")]
     cert: Option<PathBuf>,
+    #[command(flatten)]
+    membership: MembershipOptions,
 }
 
 pub(super) fn run(args: &RevokeArgs) -> Result<()> {
     let directory = ClusterDirectory::open(&args.dir)?;
+    let warnings = freshness::check(&args.membership, &directory)?;
     let mut certificates = Vec::new();
     if let Some(name) = &args.name {
         certificates = directory.find_client_certificates(name)?;
@@ -76,8 +83,10 @@ pub(super) fn run(args: &RevokeArgs) -> Result<()> {
         text += &commands.join("\n  ");
     }
     print_result(
-        text,
-        json!({ "crl": file.to_string_lossy(), "revoked": revoked, "upgrade_commands": commands }),
+        text + &format_warnings(&warnings),
+        json!({
+            "crl": file.to_string_lossy(), "revoked": revoked, "upgrade_commands": commands, "warnings": warnings,
+        }),
     );
     Ok(())
 }

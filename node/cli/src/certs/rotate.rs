@@ -4,14 +4,17 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail, ensure};
-use layout::{ClusterDirectory, Rotation, RotationStep};
+use client::survey::admin::AdminCredentials;
+use layout::{ClusterDirectory, Rotation, RotationStep, TOKEN_FILE};
 use quorum::NodeId;
 use serde_json::json;
 
 use super::abbreviate;
-use super::loaded::{ClusterReport, OUTDATED};
+use super::loaded::ClusterReport;
+use super::old_clients::ClientSurvey;
 use super::readiness::RotationKeys;
 use crate::advice::quote;
+use crate::init::freshness::{self, OUTDATED};
 use crate::init::helm::{describe_upgrade, upgrade_commands};
 use crate::init::membership::DirectoryEndpoints;
 use crate::output::{format_warnings, print_result_with_advice};
@@ -25,7 +28,8 @@ Run the command four times, and copy the changed files to the nodes in between:
   4. The command confirms that, and ends the rotation.
 It refuses a step until every member has loaded the previous one. If it is interrupted, repeat it. A fifth \
 run begins another rotation; `synod certs status` shows the present step. For a cluster in Kubernetes, it prints the \
-commands that forward the admin ports, and those that apply each step.
+commands that forward the admin ports, and those that apply each step. The third run names the clients that still have \
+an old certificate; for that, it uses --token-file, or else the directory's admin.token.
 
 Examples:
   synod certs rotate-ca --dir shop
@@ -39,9 +43,11 @@ pub(super) struct RotateArgs {
     /// Does not wait for this node, by its name or number. It may be cut off until it gets its files; may be repeated
     #[arg(long, value_name = "NODE")]
     skip_node: Vec<String>,
-    /// Removes the old CA although clients have recently used its certificates
+    /// Removes the old CA although clients have recently used its certificates, or a restarted node cannot tell
     #[arg(long)]
     skip_clients: bool,
+    #[command(flatten)]
+    credentials: AdminCredentials,
     #[command(flatten)]
     nodes: DirectoryEndpoints,
 }
@@ -53,6 +59,12 @@ pub(super) fn run(args: &RotateArgs) -> Result<()> {
     if let Some(reason) = report.find_distrust(&directory, |node, name| args.is_skipped(node, name)) {
         bail!("nothing is changed, because {reason}");
     }
+    let awaited = report
+        .nodes
+        .iter()
+        .filter(|(node, one)| !args.is_skipped(**node, &one.name));
+    let members = awaited.filter_map(|(node, one)| Some((*node, one.name.as_str(), one.loaded.as_ref().ok()?)));
+    freshness::check_members(&directory, members, "--skip-node")?;
     let Some(rotation) = directory.rotation()? else {
         args.check_reached(&report)?;
         let rotation = directory.begin_rotation()?;
@@ -140,12 +152,16 @@ impl RotateArgs {
             missing
                 .into_iter()
                 .for_each(|text| add(is_skipped, text, &format!("--skip-node {name}")));
-            let clients = one.loaded.as_ref().map_or(0, |loaded| keys.count_old_clients(loaded));
-            if step == RotationStep::Reissue && clients > 0 {
-                let text = format!(
-                    "{name} has seen {clients} client certificate(s) of the old CA in the last 25 hours: give those \
-                     clients new ones, and reconnect them"
-                );
+        }
+        if step == RotationStep::Reissue {
+            let survey = ClientSurvey {
+                report,
+                keys: &keys,
+                credentials: self.credentials(directory),
+                timeout: self.nodes.timeout,
+            };
+            let issued = directory.list_client_names(&rotation.old)?;
+            for text in survey.find_obstacles(&issued, |node, name| self.is_skipped(node, name)) {
                 add(self.skip_clients, text, "--skip-clients");
             }
         }
@@ -186,6 +202,14 @@ impl RotateArgs {
         )
     }
 
+    /// Returns the given token, or else the directory's.
+    fn credentials(&self, directory: &ClusterDirectory) -> AdminCredentials {
+        let mut credentials = self.credentials.clone();
+        let own = Some(directory.root().join(TOKEN_FILE)).filter(|file| file.exists());
+        credentials.token_file = credentials.token_file.or(own);
+        credentials
+    }
+
     /// Returns this command with the flags that it needs to get as far as it has.
     fn same_command(&self) -> String {
         let nodes = self
@@ -193,7 +217,9 @@ impl RotateArgs {
             .iter()
             .map(|node| format!(" --skip-node {}", quote(node)));
         let clients = if self.skip_clients { " --skip-clients" } else { "" };
-        next_command(&self.dir, &self.nodes) + &String::from_iter(nodes) + clients
+        let token = self.credentials.token_file.iter();
+        let token = token.map(|file| format!(" --token-file {}", quote(&file.to_string_lossy())));
+        next_command(&self.dir, &self.nodes) + &String::from_iter(nodes.chain(token)) + clients
     }
 
     fn print_step(

@@ -11,7 +11,7 @@ use settings::{Settings, SettingsErrors, SettingsLayers};
 
 use super::node_spec::{Addition, NodeSpec, position_on_machine};
 use super::report::{NodeReport, quote, update_scrape_config};
-use super::{Arguments, add_pod};
+use super::{Arguments, add_pod, freshness};
 use crate::output::{exit_code, fail, format_warnings, invalid_usage, print_result};
 use crate::quorum::{learners, region_names};
 
@@ -30,7 +30,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let mismatch = match directory.installation() {
         None if regions.is_empty() => return exit_code("init", add_machines(arguments, directory, &specs)),
         Some(_) if specs.is_empty() && arguments.base_port.is_none() => {
-            return exit_code("init", add_pod::run(&mut directory, &regions));
+            return exit_code("init", add_pod::run(&arguments.membership, &mut directory, &regions));
         }
         None => "on machines: expected HOST,REGION or HOST,REGION,ZONE, such as --add-node 10.1.0.1,us-east-1",
         Some(_) => "in Kubernetes, which chooses hosts and ports: give only the region, such as --add-node us-east-1",
@@ -58,14 +58,15 @@ fn add_machines(arguments: &Arguments, mut directory: ClusterDirectory, specs: &
     let cluster = directory.ca().cluster().to_owned();
     let new = (0..specs.len()).map(|index| describe_node(specs, index, arguments.base_port));
     let new = new.collect::<Result<Vec<_>>>()?;
-    let unverified = arguments.membership.update(&mut directory)?;
+    let unverified = freshness::check_and_record_members(&arguments.membership, &mut directory)?;
     let regions = directory.regions();
     let added = directory.add_nodes(&new)?;
 
     let mut warnings = Vec::from_iter(unverified.iter().map(|reason| {
         format!(
             "could not verify the present members and their addresses ({reason}), so the seeds, the settings and the \
-             certificate names may come from removed nodes"
+             certificate names may come from removed nodes. {}",
+            freshness::OUTDATED
         )
     }));
     for (node, spec) in added.iter().zip(specs) {

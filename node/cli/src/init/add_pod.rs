@@ -5,17 +5,20 @@ use layout::kubernetes::{Pod, SECRETS_FILE, VALUES_FILE};
 use layout::{ClusterDirectory, NODE_DAYS};
 use serde_json::json;
 
+use super::freshness;
 use super::helm::{kubectl, upgrade_command};
+use super::membership::MembershipOptions;
 use super::report::update_scrape_config;
 use crate::output::{format_warnings, print_result};
 
-pub(super) fn run(directory: &mut ClusterDirectory, regions: &[&str]) -> Result<()> {
+pub(super) fn run(options: &MembershipOptions, directory: &mut ClusterDirectory, regions: &[&str]) -> Result<()> {
+    let mut warnings = freshness::check(options, directory)?;
     let added = directory.add_pods(regions)?;
     let pods = directory.pods()?;
     let installation = directory
         .installation()
         .context("the directory is not for Kubernetes")?;
-    let mut warnings = Vec::from_iter(directory.ca().expiry_warning(NODE_DAYS));
+    warnings.extend(directory.ca().expiry_warning(NODE_DAYS));
     warnings.extend(update_scrape_config(directory));
 
     let mut commands = Vec::new();

@@ -5,20 +5,21 @@ use layout::NODE_DAYS;
 use layout::kubernetes::{Pod, Region, VALUES_FILE, region_file};
 use serde_json::json;
 
-use super::Arguments;
 use super::add_node::open;
 use super::helm::{join_command, kubectl};
 use super::report::update_scrape_config;
+use super::{Arguments, freshness};
 use crate::output::{format_warnings, print_result};
 
 pub(super) fn run(arguments: &Arguments, region: &Region) -> Result<()> {
     let mut directory = open(arguments)?;
+    let mut warnings = freshness::check(&arguments.membership, &directory)?;
     directory.add_region(region)?;
     let added = directory.add_pods(&vec![region.name.as_str(); region.nodes])?;
     let installation = directory
         .installation()
         .context("the directory is not for Kubernetes")?;
-    let mut warnings = Vec::from_iter(directory.ca().expiry_warning(NODE_DAYS));
+    warnings.extend(directory.ca().expiry_warning(NODE_DAYS));
     warnings.extend(update_scrape_config(&directory));
 
     let first = &installation.regions[0].name;

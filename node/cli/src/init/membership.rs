@@ -16,13 +16,13 @@ use status::NodeStatus;
 use super::helm::port_forwards;
 use crate::advice::quote;
 
-/// How a command finds out which nodes of the directory are members.
+/// How a command compares the directory with its cluster.
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Present members")]
+#[command(next_help_heading = "Comparison with the cluster")]
 pub(crate) struct MembershipOptions {
-    /// Contacts no node, and relies on what earlier commands have recorded in the directory
+    /// Contacts no node, and relies on the directory, even if it is an outdated copy
     #[arg(long)]
-    offline: bool,
+    pub(super) offline: bool,
     #[command(flatten)]
     pub(crate) nodes: DirectoryEndpoints,
 }
@@ -30,19 +30,19 @@ pub(crate) struct MembershipOptions {
 /// How a command reaches the nodes of a directory.
 #[derive(Debug, Args)]
 pub(crate) struct DirectoryEndpoints {
-    /// Admin addresses to ask for the members, in addition to those of the nodes in the directory
+    /// Admin addresses to ask, in addition to those of the nodes in the directory
     #[arg(long, alias = "endpoint", value_name = "HOST:PORT", env = ENDPOINTS_VARIABLE, value_delimiter = ',')]
     endpoints: Vec<String>,
     /// Timeout for each node
     #[arg(long, value_parser = parse_duration, default_value = "3s")]
-    timeout: Duration,
+    pub(crate) timeout: Duration,
     #[command(flatten)]
     trust: TlsOptions,
 }
 
 impl MembershipOptions {
     /// Records the present members in the directory. Returns the reason if they could not be verified.
-    pub(crate) fn update(&self, directory: &mut ClusterDirectory) -> Result<Option<String>> {
+    pub(super) fn update(&self, directory: &mut ClusterDirectory) -> Result<Option<String>> {
         match self.fetch(directory) {
             Ok(present) => Ok(directory.record_members(&present).map(|()| None)?),
             Err(error) => Ok(Some(format!("{error:#}"))),

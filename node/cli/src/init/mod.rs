@@ -2,6 +2,7 @@
 //!
 //! * [`add_node`], [`add_pod`]: more nodes for an existing cluster, on machines and in Kubernetes
 //! * [`add_region`]: another region in Kubernetes
+//! * [`freshness`]: whether the cluster has anything newer than the directory
 //! * [`helm`]: the commands that install and upgrade the chart
 //! * [`kubernetes`]: the flags and the plan of `--kubernetes`
 //! * [`membership`]: the present members of that cluster
@@ -12,6 +13,7 @@
 mod add_node;
 mod add_pod;
 mod add_region;
+pub(crate) mod freshness;
 pub(crate) mod helm;
 mod kubernetes;
 mod kubernetes_report;
@@ -50,7 +52,8 @@ use system::{derive_system, parse_system};
 /// Each node gets a directory with its certificate, its settings and the admin token; with --kubernetes, each region
 /// gets the Helm chart's values and secrets. The CA's key is kept apart, and prometheus.yaml scrapes all nodes. The
 /// command prints what the cluster will survive and how to start it. It overwrites no node's files. Only --add-node
-/// contacts a cluster on machines, to ask for its members; without a response, it relies on the directory.
+/// and --add-region contact a cluster, in Kubernetes at --endpoints. They refuse a directory that is older than the
+/// cluster; without a response, they warn and rely on it.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -48,7 +48,10 @@ pub(super) fn list_ports([clients, http]: &[Option<PortTls>; 2], now: i64) -> Ve
             let cas = list_keyspace_cas(bundle).into_iter();
             all.extend(cas.map(|ca| to_info(CertificateKind::KeyspaceCa, keyspace, &ca)));
         }
-        let recent = used.clients.iter().filter_map(|der| CertificateSummary::from_der(der));
+        let recent = used
+            .clients
+            .iter()
+            .filter_map(|one| CertificateSummary::from_der(&one.certificate));
         // Nodes report their own certificates.
         let recent = recent.filter(|client| client.identity.is_none());
         all.extend(recent.map(|client| to_info(CertificateKind::Client, &client.name, &client)));

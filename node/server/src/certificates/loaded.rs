@@ -1,11 +1,12 @@
 //! Reports the certificates and CAs that are in use, which may be older than the files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
-use admin_api::certificates::{LoadedCertificate, LoadedCertificates};
-use api::listen::PortTls;
+use admin_api::certificates::{CLIENT_HISTORY_SECONDS, LoadedCertificate, LoadedCertificates, RecentClient};
+use api::listen::{PortCertificates, PortTls};
 use control::verdict::CertificateKind;
-use layout::inspect::CertificateSummary;
+use layout::inspect::{CertificateSummary, to_hex};
 use tokio::sync::watch;
 
 /// The certificates of all ports of this node.
@@ -15,6 +16,8 @@ pub(crate) struct CertificateSources {
     pub(crate) peer: watch::Receiver<[Vec<u8>; 3]>,
     /// The client port and the admin port.
     pub(crate) ports: [Option<PortTls>; 2],
+    /// When this process started. `None` at the first start of an initial member, which no client can have preceded.
+    pub(crate) restarted_at: Option<Instant>,
 }
 
 impl CertificateSources {
@@ -22,10 +25,9 @@ impl CertificateSources {
     pub(crate) fn describe(&self) -> LoadedCertificates {
         let [bundle, chain, _] = self.peer.borrow().clone();
         let cluster_cas = CertificateSummary::from_pem(&bundle);
-        let find_issuer = |certificate: &CertificateSummary| {
-            let issuer = cluster_cas.iter().find(|ca| certificate.is_issued_by(ca));
-            issuer.map(CertificateSummary::key_id)
-        };
+        let mut revoked_serials = BTreeMap::new();
+        let mut history = Duration::from_secs(CLIENT_HISTORY_SECONDS);
+        history = self.restarted_at.map_or(history, |at| at.elapsed().min(history));
         let (mut certificates, mut clients, mut revoked) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
         let mut errors = Vec::new();
         let mut add = |kind, keyspace: Option<&str>, listed: &[CertificateSummary]| {
@@ -35,7 +37,8 @@ impl CertificateSources {
                 name: one.name.clone(),
                 fingerprint: one.fingerprint(),
                 key_id: one.key_id(),
-                issuer_key_id: find_issuer(one),
+                issuer_key_id: find_issuer(one, &cluster_cas),
+                not_before: Some(one.not_before),
                 not_after: one.not_after,
             }));
         };
@@ -61,10 +64,10 @@ impl CertificateSources {
                 Some(name) => (format!("client_tls.keyspace_ca_dir/{name}.crl"), *count),
                 None => (format!("{}.client_crl_file", kind.name()), *count),
             }));
-            let recent = used.clients.iter().filter_map(|der| CertificateSummary::from_der(der));
-            // Nodes report their own certificates.
-            let recent = recent.filter(|client| client.identity.is_none());
-            for issuer in recent.filter_map(|client| find_issuer(&client)) {
+            add_revoked_serials(&used, &mut revoked_serials);
+            history = used.evicted_client_age.map_or(history, |age| age.min(history));
+            let recent = describe_clients(&used, kind, &cluster_cas);
+            for issuer in recent.into_iter().filter_map(|client| client.issuer_key_id) {
                 *clients.entry(issuer).or_default() += 1;
             }
         }
@@ -73,6 +76,52 @@ impl CertificateSources {
             clients,
             revoked,
             errors,
+            revoked_serials: Some(revoked_serials),
+            client_history_seconds: Some(history.as_secs()),
+        }
+    }
+
+    /// Lists the recent clients of both ports. This blocks too.
+    pub(crate) fn list_clients(&self) -> Vec<RecentClient> {
+        let cluster_cas = CertificateSummary::from_pem(&self.peer.borrow()[0]);
+        let kinds = [CertificateKind::ClientTls, CertificateKind::HttpTls];
+        let ports = self.ports.iter().zip(kinds);
+        let ports = ports.filter_map(|(port, kind)| Some((port.as_ref()?.certificates(), kind)));
+        ports
+            .flat_map(|(used, kind)| describe_clients(&used, kind, &cluster_cas))
+            .collect()
+    }
+}
+
+fn find_issuer(certificate: &CertificateSummary, cas: &[CertificateSummary]) -> Option<String> {
+    let issuer = cas.iter().find(|ca| certificate.is_issued_by(ca));
+    issuer.map(CertificateSummary::key_id)
+}
+
+fn describe_clients(used: &PortCertificates, port: CertificateKind, cas: &[CertificateSummary]) -> Vec<RecentClient> {
+    let described = used.clients.iter().filter_map(|client| {
+        // Nodes report their own certificates.
+        let summary = CertificateSummary::from_der(&client.certificate).filter(|one| one.identity.is_none())?;
+        Some(RecentClient {
+            issuer_key_id: find_issuer(&summary, cas),
+            name: summary.name,
+            port: port.name().to_owned(),
+            keyspace: client.tenant.clone(),
+            address: client.address,
+            idle_ms: client
+                .idle
+                .map(|idle| u64::try_from(idle.as_millis()).unwrap_or(u64::MAX)),
+        })
+    });
+    described.collect()
+}
+
+/// Adds the serial numbers that a port's lists revoke to the key ID of their CA.
+fn add_revoked_serials(used: &PortCertificates, serials: &mut BTreeMap<String, BTreeSet<String>>) {
+    for (signer, revoked) in &used.revoked_serials {
+        if let Some(ca) = CertificateSummary::from_der(signer) {
+            let known = serials.entry(ca.key_id()).or_default();
+            known.extend(revoked.iter().map(|serial| to_hex(serial)));
         }
     }
 }

@@ -58,6 +58,7 @@ pub const ROUTES: &[Route] = &[
 
     route(Viewer, "GET", &["/v1/log-level"], "log_level.show", Query),
     route(Viewer, "GET", &["/v1/diagnostics"], "diagnostics.show", Query),
+    route(Viewer, "GET", &["/v1/certificates/clients"], "client.list", Query),
     route(Viewer, "GET", &["/v1/maintenance/{node}", "/v1/absence/{node}"], "maintenance.preview", Query),
     route(Viewer, "POST", &["/v1/migration/check", "/v1/copy/check"], "import.check", Query),
     // If the keyspace has no users who limit the access to keys, the handler also requires `Backup`.

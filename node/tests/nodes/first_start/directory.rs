@@ -42,7 +42,7 @@ fn a_new_certificate_keeps_the_names_and_is_later_for_revocations() {
     let temporary = init();
     let dir = temporary.path();
     let old = inspect(dir, FIRST);
-    let issue = "synod certs node --force --dir shop/ca --cluster shop --node 1 --region us";
+    let issue = "synod certs node --offline --force --dir shop/ca --cluster shop --node 1 --region us";
     run(dir, issue, 0);
     assert_eq!(inspect(dir, "shop/ca/node-1.pem").hosts, old.hosts);
     assert!(

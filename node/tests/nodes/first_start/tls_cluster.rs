@@ -2,6 +2,8 @@
 
 mod key_upgrade;
 mod moves;
+mod old_clients;
+mod outdated_copy;
 mod rotation;
 mod tenants;
 

@@ -24,6 +24,7 @@ const EXPECTED: &[(&str, &str, &str)] = &[
     (ANYONE, "GET", "/ /console /console/ /console/{name} /v1/cluster"),
     (ANYONE, "POST", "/v1/what-if"),
     (VIEWERS, "GET", "/v1/log-level /v1/diagnostics /v1/maintenance/{node} /v1/absence/{node}"),
+    (VIEWERS, "GET", "/v1/certificates/clients"),
     (VIEWERS, "POST", "/v1/migration/check /v1/copy/check"),
     (BACKUPS, "GET", "/v1/backup /v1/hash /v1/usage /v1/traffic"),
     (BACKUPS, "POST", "/v1/drill /console/v3/{*call}"),

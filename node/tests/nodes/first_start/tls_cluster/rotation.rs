@@ -142,7 +142,7 @@ fn the_ca_is_rotated_without_a_failed_request_while_a_node_is_down_and_returns()
     shop.await_output(
         &without_third,
         1,
-        "so nothing is changed:\n  n1 has seen 1 client certificate(s)",
+        "so nothing is changed:\n  the client \"app\" has a certificate of the old CA",
     );
     until("the client reconnects", || shop.accepts_client("shop/ca").then_some(()));
     shop.await_output(&without_third, 0, "Step 3 of 3");

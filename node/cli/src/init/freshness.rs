@@ -1,0 +1,293 @@
+//! Keeps an outdated copy of a cluster's directory from undoing a CA rotation, a renewal or a revocation.
+//!
+//! Every command that writes from the directory passes through here. It is refused only on evidence: a member has
+//! loaded something that is newer than the directory. A member that is behind is no such evidence. Neither is silence,
+//! which gets a warning, because the commands must work before the first start, and after certificates have expired.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use admin_api::certificates::{LoadedCertificate, LoadedCertificates, PATH};
+use anyhow::{Result, bail};
+use client::connection::ConnectError;
+use client::survey::admin::{RequestError, get};
+use client::survey::cluster_status::Endpoints;
+use client::survey::unverified::get_unverified;
+use control::verdict::CertificateKind;
+use layout::inspect::{CertificateSummary, start_of_validity};
+use layout::{CA_DAYS, ClusterDirectory, NODE_DAYS, RotationStep};
+use quorum::NodeId;
+use status::NodeStatus;
+
+use super::membership::{MembershipOptions, belongs_to};
+
+/// The advice for a directory that may be older than the cluster's CA.
+pub(crate) const OUTDATED: &str =
+    "If the CA was rotated with another copy of the directory, use that one: these files would bring the old CA back";
+
+/// Fails if a member has something newer than the directory. Returns a warning if that is unknown.
+pub(crate) fn check(options: &MembershipOptions, directory: &ClusterDirectory) -> Result<Vec<String>> {
+    if options.offline {
+        return Ok(Vec::new());
+    }
+    Ok(Vec::from_iter(compare(options, directory)?.map(format_unknown)))
+}
+
+/// Like [`check`], for a command that needs only the CA in `dir`.
+pub(crate) fn check_path(options: &MembershipOptions, dir: &Path) -> Result<Vec<String>> {
+    match ClusterDirectory::open(dir) {
+        Ok(directory) => check(options, &directory),
+        Err(error) => Ok(vec![format_unknown(error.to_string())]),
+    }
+}
+
+/// Like [`check`], and records the present members. Returns the reason if either was not possible.
+pub(crate) fn check_and_record_members(
+    options: &MembershipOptions,
+    directory: &mut ClusterDirectory,
+) -> Result<Option<String>> {
+    if !options.offline
+        && let Some(reason) = compare(options, directory)?
+    {
+        return Ok(Some(reason));
+    }
+    options.update(directory)
+}
+
+/// Fails if one of these members, each given by its number and name, has something newer than the directory. The error
+/// names `flag` as the way to proceed anyway.
+pub(crate) fn check_members<'a>(
+    directory: &ClusterDirectory,
+    members: impl IntoIterator<Item = (NodeId, &'a str, &'a LoadedCertificates)>,
+    flag: &str,
+) -> Result<()> {
+    let (cas, mut findings) = (directory.known_cas(), String::new());
+    for (node, name, loaded) in members {
+        let mut newer = Vec::from_iter(find_newer_revocations(directory, &cas, loaded)?);
+        newer.extend(find_renewed_ca(directory, &cas, loaded));
+        if is_source_of(directory, node, loaded) {
+            newer.extend(find_newer_rotation(directory, &cas, loaded));
+            newer.extend(find_newer_certificate(directory, node, loaded));
+        }
+        findings.extend(newer.iter().map(|text| format!("  {name} {text}\n")));
+    }
+    if findings.is_empty() {
+        return Ok(());
+    }
+    bail!(
+        "nothing is changed, because {} is older than the cluster:\n{findings}Its files would undo that. Use the \
+         current copy of the directory. If that is lost, {flag} overrides this",
+        directory.root().display()
+    )
+}
+
+fn format_unknown(reason: String) -> String {
+    format!(
+        "could not compare the directory with the cluster ({reason}). An outdated copy of it would undo a CA \
+         rotation, a renewal or a revocation"
+    )
+}
+
+/// Returns whether `synod init` wrote the directory, rather than `synod certs ca`.
+fn is_from_init(directory: &ClusterDirectory) -> bool {
+    directory.installation().is_some() || !directory.peer_addresses().is_empty()
+}
+
+/// What a node has told.
+struct Response {
+    status: NodeStatus,
+    /// `None` for a release without that route.
+    loaded: Option<LoadedCertificates>,
+    /// Why the node's certificate could not be verified.
+    tls_error: Option<String>,
+}
+
+/// Fails if a member has something newer. Returns the reason if no member is known to have responded.
+fn compare(options: &MembershipOptions, directory: &ClusterDirectory) -> Result<Option<String>> {
+    let nodes = options.nodes.resolve(Some(directory));
+    if nodes.endpoints.is_empty() {
+        return Ok(is_from_init(directory).then(|| "no admin port is known: pass --endpoints".to_owned()));
+    }
+    nodes.trust.install();
+    let responses = std::thread::scope(|scope| {
+        let nodes = &nodes;
+        let threads = nodes.endpoints.iter();
+        let threads = Vec::from_iter(threads.map(|one| scope.spawn(move || ask(one, nodes, directory))));
+        Vec::from_iter(threads.into_iter().filter_map(|thread| thread.join().ok()))
+    });
+
+    let mut seen = BTreeSet::new();
+    let distinct = responses.iter().flatten().filter(|one| seen.insert(one.status.node));
+    let members = distinct.filter_map(|one| Some((one.status.node, one.status.name.as_str(), one.loaded.as_ref()?)));
+    check_members(directory, members, "--offline")?;
+
+    let reasons = responses
+        .into_iter()
+        .map(|response| response.map_or_else(Some, |one| one.tls_error));
+    let reasons: Option<Vec<String>> = reasons.collect();
+    Ok(reasons.and_then(|all| Some(format!("no node responded: {}", all.first()?))))
+}
+
+/// Asks a node. After a rotation, an outdated directory cannot verify any node, and after the expiry no directory can.
+/// So the node is then asked without verification.
+fn ask(endpoint: &str, nodes: &Endpoints, directory: &ClusterDirectory) -> Result<Response, String> {
+    const STATUS_PATH: &str = "/v1/status";
+    let unverified = |path| get_unverified(endpoint, path, &nodes.trust, nodes.timeout);
+    let (status, loaded, tls_error) = match get(endpoint, STATUS_PATH, nodes.timeout) {
+        Ok(status) => match get(endpoint, PATH, nodes.timeout) {
+            Ok(loaded) => (status, Some(loaded), None),
+            Err(RequestError::Status { code: 404, .. }) => (status, None, None),
+            Err(error) => return Err(error.to_string()),
+        },
+        Err(
+            error @ RequestError::Connect {
+                cause: ConnectError::Tls(_) | ConnectError::TlsConfig(_),
+                ..
+            },
+        ) => {
+            let status = unverified(STATUS_PATH).ok_or_else(|| error.to_string())?;
+            (status, unverified(PATH), Some(error.to_string()))
+        }
+        Err(error) => return Err(error.to_string()),
+    };
+
+    let is_ours = |status: &NodeStatus| match directory.installation() {
+        Some(_) => status.cluster == directory.ca().cluster(),
+        // The CA of `synod certs ca` may be that of a tenant, in any cluster.
+        None => !is_from_init(directory) || belongs_to(status, directory),
+    };
+    let status = serde_json::from_str(&status).ok().filter(is_ours);
+    let status = status.ok_or_else(|| format!("{endpoint} is not a node of this cluster"))?;
+    let loaded = loaded.map(|text| serde_json::from_str(&text)).transpose();
+    let loaded = loaded.map_err(|error| format!("{endpoint}: invalid response: {error}"))?;
+    Ok(Response {
+        status,
+        loaded,
+        tls_error,
+    })
+}
+
+/// Returns whether a node gets its peer certificate from this directory, or from another copy of it.
+fn is_source_of(directory: &ClusterDirectory, node: NodeId, loaded: &LoadedCertificates) -> bool {
+    let own = directory.read_node_certificates(node).unwrap_or_default();
+    let has_name = |one: &LoadedCertificate| own.iter().any(|own| own.name == one.name);
+    is_from_init(directory) || of_kind(loaded, CertificateKind::Node).any(has_name)
+}
+
+/// Finds a rotation that the directory does not know, or a step of it that the directory has not taken.
+fn find_newer_rotation(
+    directory: &ClusterDirectory,
+    cas: &[CertificateSummary],
+    loaded: &LoadedCertificates,
+) -> Option<String> {
+    let trusts = |ca: &CertificateSummary| of_kind(loaded, CertificateKind::Ca).any(|one| one.key_id == ca.key_id());
+    if !cas.iter().any(trusts) {
+        return Some("trusts none of the directory's CAs".to_owned());
+    }
+    // A second CA may be as old as the directory's, if the cluster was created within the same second.
+    let is_next = |one: &LoadedCertificate| {
+        let is_later = |ca: &CertificateSummary| issued_at(one) >= Some(ca.not_before);
+        cas.iter()
+            .all(|ca| ca.name == one.name && ca.key_id() != one.key_id && is_later(ca))
+    };
+    if of_kind(loaded, CertificateKind::Ca).any(is_next) {
+        return Some("trusts a newer CA that the directory lacks".to_owned());
+    }
+    let rotation = directory.rotation().ok()??;
+    let is_ahead = rotation.step < RotationStep::RemoveOld && !rotation.old.iter().any(trusts) && trusts(&rotation.new);
+    is_ahead.then(|| "is at a later step of the CA rotation".to_owned())
+}
+
+fn find_renewed_ca(
+    directory: &ClusterDirectory,
+    cas: &[CertificateSummary],
+    loaded: &LoadedCertificates,
+) -> Option<String> {
+    let key_id = directory.ca().key_id();
+    let own = Vec::from_iter(cas.iter().filter(|ca| ca.key_id() == key_id).cloned());
+    let mut same_key = loaded.certificates.iter().filter(|one| one.key_id == key_id);
+    same_key
+        .any(|one| is_newer(one, &own))
+        .then(|| "has a newer certificate of the CA".to_owned())
+}
+
+fn find_newer_certificate(directory: &ClusterDirectory, node: NodeId, loaded: &LoadedCertificates) -> Option<String> {
+    // Issuing a certificate is the remedy for a damaged one.
+    let mut own = directory.read_node_certificates(node).ok()?;
+    own.retain(|one| one.identity.is_some());
+    if own.is_empty() {
+        // On machines, a node's directory may be moved away. A region's secrets must have the keys of all its pods.
+        return directory
+            .installation()
+            .map(|_| "is missing from the directory".to_owned());
+    }
+    let is_renewed = of_kind(loaded, CertificateKind::Node).any(|one| is_newer(one, &own));
+    is_renewed.then(|| "has a newer certificate".to_owned())
+}
+
+fn find_newer_revocations(
+    directory: &ClusterDirectory,
+    cas: &[CertificateSummary],
+    loaded: &LoadedCertificates,
+) -> Result<Option<String>> {
+    let keys = BTreeSet::from_iter(cas.iter().map(CertificateSummary::key_id));
+    let (serials, count) = match &loaded.revoked_serials {
+        Some(by_ca) => (
+            keys.iter()
+                .filter_map(|key| by_ca.get(key))
+                .flatten()
+                .cloned()
+                .collect(),
+            0,
+        ),
+        None => (BTreeSet::new(), count_revocations(&keys, loaded)),
+    };
+    if serials.is_empty() && count == 0 {
+        return Ok(None);
+    }
+    let own = directory.revoked_serials()?;
+    let missing = serials.difference(&own).count().max(count.saturating_sub(own.len()));
+    Ok((missing > 0).then(|| {
+        format!(
+            "revokes {missing} client certificate(s) that crl.pem beside the CA lacks: its list can replace that file"
+        )
+    }))
+}
+
+/// Returns the length of the longest list that can only be from these CAs, because its port trusts no other. A node of
+/// 0.6.0 tells no more than that.
+fn count_revocations(keys: &BTreeSet<String>, loaded: &LoadedCertificates) -> usize {
+    let cas = Vec::from_iter(loaded.certificates.iter().filter(|one| one.is_trusted_ca()));
+    let count = |ca: &&LoadedCertificate| {
+        let setting = ca.setting();
+        let is_ours = cas
+            .iter()
+            .all(|one| one.setting() != setting || keys.contains(&one.key_id));
+        let list = match setting.strip_suffix(".pem") {
+            Some(stem) => format!("{stem}.crl"),
+            None => setting.replace("trusted_ca_file", "client_crl_file"),
+        };
+        loaded.revoked.get(&list).copied().filter(|_| is_ours)
+    };
+    cas.iter().filter_map(count).max().unwrap_or(0)
+}
+
+fn of_kind(loaded: &LoadedCertificates, kind: CertificateKind) -> impl Iterator<Item = &LoadedCertificate> {
+    loaded.certificates.iter().filter(move |one| one.kind == kind)
+}
+
+/// Returns whether a loaded certificate was issued after all of the directory's.
+fn is_newer(loaded: &LoadedCertificate, own: &[CertificateSummary]) -> bool {
+    let precedes =
+        |one: &CertificateSummary| one.fingerprint() != loaded.fingerprint && Some(one.not_before) < issued_at(loaded);
+    own.iter().all(precedes)
+}
+
+/// Returns the start of a certificate's validity. For a node of 0.6.0, which tells only the end, it assumes the default
+/// lifetime, unless that is impossible.
+fn issued_at(one: &LoadedCertificate) -> Option<i64> {
+    let days = if one.is_trusted_ca() { CA_DAYS } else { NODE_DAYS };
+    let assumed = start_of_validity(one.not_after, days);
+    let is_possible = assumed <= base::clock::unix_time().as_secs().cast_signed();
+    one.not_before.or(is_possible.then_some(assumed))
+}
