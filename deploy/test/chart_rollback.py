@@ -20,7 +20,7 @@ FIRST, SECOND, THIRD = (letter * 16 for letter in "abc")
 INSTALL = "helm -n synod install synod --create-namespace --set certificates=secret"
 UPGRADE = "helm -n synod upgrade synod deploy/chart --reuse-values"
 ROLLBACK = "helm -n synod rollback synod"
-UPGRADE_MANUAL = "docs/operating/restarts.md"
+UPGRADE_MANUAL = "docs/upgrading.md"
 REPLACE = f"kubectl -n synod patch secret synod-operators -p 'stringData: {{token: {THIRD}}}'"
 READ = "kubectl -n synod get secret synod-operators -o jsonpath={.data.token} | base64 -d"
 REMOVE = "helm -n synod uninstall synod; kubectl -n synod delete secret/synod-operators configmap/synod-security --ignore-not-found"

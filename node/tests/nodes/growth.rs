@@ -44,9 +44,12 @@ fn address(machine: usize, offset: usize) -> String {
     format!("{}:{}", private_host(), BASE_PORT + 10 * machine + offset)
 }
 
-/// Returns the commands of the guide's first section, with this test's addresses.
+/// Returns the commands of the guide's example, with this test's addresses.
 fn guide_commands() -> Vec<String> {
-    let section = GUIDE.split("\n## ").nth(1).expect("a section");
+    let section = GUIDE
+        .split("\n## ")
+        .find(|section| section.starts_with("Grow and move a cluster\n"))
+        .expect("the example");
     let mut text = String::from_iter(section.split("```").skip(1).step_by(2)).replace("\\\n", "");
     for (machine, host) in MACHINES.iter().enumerate() {
         for (offset, port) in GUIDE_PORTS.iter().enumerate() {
