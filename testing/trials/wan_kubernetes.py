@@ -1,4 +1,4 @@
-"""Measures a real kube-apiserver in Virginia, set up as in docs/operating/migrate-from-etcd.md. `wan.py --kubernetes` runs it."""
+"""Measures a real kube-apiserver in Virginia, set up as in docs/reference/run-kubernetes.md. `wan.py --kubernetes` runs it."""
 
 import argparse
 import contextlib

@@ -5,7 +5,7 @@ from collections import Counter
 from recovery_steps import KEYSPACES, ORDERS, STATUS_PATHS, create_resource
 from rig.apiserver import wait_for
 from rig.gateway import Object
-from world import OPERATOR, RESOURCES, Layout, World, block
+from world import OPERATOR, REFERENCE, RESOURCES, Layout, World, block
 
 REGION = "local"
 ONE_CLUSTER = Layout([REGION], machines=3)
@@ -50,7 +50,7 @@ def install_three_nodes(world: World) -> str:
 
 
 def grow_to_six(world: World) -> str:
-    world.shell(block("for node in 4 5 6"))
+    world.shell(block("for node in 4 5 6", REFERENCE))
     world.all_ready(6)
     world.settle()
     wait_for_voters(world, 2)
@@ -62,7 +62,7 @@ def change_to_grid(world: World) -> str:
     world.patch({"quorums": {"system": GRID}})
     world.condition(REGION, "Stalled", True, "add to acceptRisks: one-zone-stops")
     assert world.get("/v1/status")["quorum_system"] == "majority"
-    world.shell(block(GRID))
+    world.shell(block(GRID, REFERENCE))
     world.settle()
     status = world.get("/v1/status")
     assert status["quorum_system"] == GRID and voters_by_zone(status) == [2, 2, 2], status

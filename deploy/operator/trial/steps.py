@@ -15,7 +15,7 @@ from recovery_steps import install_two_sites, recover, rejoin, return_fenced
 from rig.apiserver import wait_for
 from rig.repository import ROOT
 from tenant_steps import CREATE_PORTS, TLS_VALUES, connect_tenant, issue_certificate, replace_ca, rotate_password, store_certificate, use_named_token
-from world import ADOPTED, CLUSTER, NEW, REGIONS, RESOURCES, World, block
+from world import ADOPTED, CLUSTER, NEW, REFERENCE, REGIONS, RESOURCES, World, block
 
 CLAIMS = "/api/v1/namespaces/synod/persistentvolumeclaims"
 RELEASE = "3a7ed714"
@@ -257,7 +257,7 @@ def enable_authentication(world: World) -> str:
     writers.LOGIN["Authorization"] = writers.call(world.node(), "auth/authenticate", {"name": "root", "password": "secret"})["token"]
     world.condition("us-east-1", "Reconciling", True, "Secret synod-operator-user")
     for region in REGIONS:
-        world.shell(block("synod-operator-user").replace("us-east-1", region))
+        world.shell(block("synod-operator-user", REFERENCE).replace("us-east-1", region))
     world.settle()
     return "the operator asked for credentials, and works with permissions for its own keys only"
 
@@ -291,7 +291,7 @@ def adopt(world: World) -> str:
     world.all_ready()
     for region in REGIONS:
         world.shell(f"kubectl --context {region} -n synod delete configmap synod-founding")
-    world.shell(block("--take-ownership"))
+    world.shell(block("--take-ownership", REFERENCE))
     world.settle()
     pods = [pod for tracker in world.trackers.values() for pod in tracker.pods.values()]
     assert [image for _, _, image in world.created_since(0)] == [ADOPTED] * 9 and not any(pod.restarts for pod in pods), world.created_since(0)
@@ -302,7 +302,7 @@ def adopt(world: World) -> str:
 def modernise(world: World) -> str:
     begun = time.monotonic()
     with record_outages(world) as away:
-        world.shell(block("--set manifests="))
+        world.shell(block("--set manifests=", REFERENCE))
         wait_for("nine new pods", lambda: len(world.created_since(begun)) == 9, 900)
         world.settle()
     assert [image for _, _, image in world.created_since(begun)] == [NEW] * 9 and max(map(len, away)) == 1, (world.created_since(begun), away)

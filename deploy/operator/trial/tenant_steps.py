@@ -7,7 +7,7 @@ from base64 import b64decode
 from goal_steps import synod
 from node_client import NODES
 from rig.apiserver import wait_for
-from world import REGIONS, RESOURCES, World, block
+from world import REFERENCE, REGIONS, RESOURCES, World, block
 
 KEYSPACE = f"{RESOURCES}/shop/synodkeyspaces/carts"
 SECRETS = "/api/v1/namespaces/shop/secrets"
@@ -51,7 +51,7 @@ def read_secret(world: World, region: str, name: str = "carts") -> dict[str, str
 
 def write_from_pod(world: World, region: str) -> None:
     """Runs the manual's Pod, which knows nothing but its Secret."""
-    (world.directory / "pod.yaml").write_text(block("kind: Pod").replace("registry.example.com/etcdctl:3", "localhost/client:1"))
+    (world.directory / "pod.yaml").write_text(block("kind: Pod", REFERENCE).replace("registry.example.com/etcdctl:3", "localhost/client:1"))
     kubectl = f"kubectl --context {region} -n shop"
     wait = f"{kubectl} wait pod hello --for jsonpath={{.status.phase}}=Succeeded --timeout 3m"
     output = world.shell(f"{kubectl} create -f pod.yaml; {wait} || true; {kubectl} logs hello; {kubectl} delete pod hello")
@@ -77,14 +77,14 @@ def use_named_token(world: World) -> str:
 
 
 def connect_tenant(world: World) -> str:
-    (world.directory / "carts.yaml").write_text(block("secret: {name: carts}"))
+    (world.directory / "carts.yaml").write_text(block("secret: {name: carts}", REFERENCE))
     for region in TENANT:
         kubectl = f"kubectl --context {region} -n shop"
         world.shell(f"{kubectl} create namespace shop; {kubectl} create secret generic carts --from-literal=own=data; {kubectl} apply -f carts.yaml")
     for region in TENANT:
         world.condition(region, "Stalled", True, "synod-password-key", KEYSPACE)
     assert "carts" not in synod(world, "keyspace list"), "the keyspace was created without a password"
-    commands = block("create rolebinding").replace(" ".join(REGIONS), " ".join(TENANT)).splitlines()
+    commands = block("create rolebinding", REFERENCE).replace(" ".join(REGIONS), " ".join(TENANT)).splitlines()
     world.shell("\n".join(line for line in commands if "create rolebinding" not in line))
     for region in TENANT:
         refresh_volumes(world, region)

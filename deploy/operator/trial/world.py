@@ -17,6 +17,7 @@ from writers import Writers
 
 RIG = ROOT / "deploy/test/kubernetes/cluster"
 MANUAL = "docs/operating/operator.md"
+REFERENCE = "docs/reference/behaviour/operator.md"
 REGIONS = ["us-east-1", "eu-west-1", "ap-northeast-1"]
 # The image of the adopted manifests, that of the manual's installation, and that of its upgrade.
 ADOPTED, OLD, NEW = (f"registry.example.com/synod:{tag}" for tag in ("0.1.0", "0.6.0", "0.6.1"))
