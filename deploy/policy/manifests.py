@@ -37,7 +37,7 @@ def golden(topology, region):
 
 
 def restore_pod(index: int, image: str) -> dict:
-    """The pod that puts a backup onto the disk of the pod with this index, made as docs/operating/restore.md does."""
+    """The pod that restores a backup for the pod with this index, as in docs/reference/behaviour/restore.md."""
     return yaml.safe_load((DEPLOY / "restore" / "pod.yaml").read_text().replace("INDEX", str(index)).replace("IMAGE", image))
 
 

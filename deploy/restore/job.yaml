@@ -1,5 +1,6 @@
 # Restores one keyspace of a running cluster from the claim of the backup CronJob. It needs the component `backup-keyspaces`.
-# The commands in docs/operating/restore.md fill in the KEYSPACE, the BACKUP in the claim, and the IMAGE of the StatefulSet.
+# The commands in docs/reference/behaviour/restore.md fill in the KEYSPACE, the BACKUP in the claim, and the IMAGE of
+# the StatefulSet.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -1,5 +1,5 @@
 # Restores a backup onto the empty volume of one pod, while the StatefulSet is scaled to zero. The commands in
-# docs/operating/restore.md fill in the pod's INDEX and the StatefulSet's IMAGE.
+# docs/reference/behaviour/restore.md fill in the pod's INDEX and the StatefulSet's IMAGE.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -74,7 +74,7 @@ def back_up_and_restore(harness: Harness) -> None:
     """The CronJob uses a named token."""
     harness.shell(f"{SYNOD} token create nightly --role backup >token; kubectl -n synod create secret generic nightly --from-file=token")
     harness.shell(f"{UPGRADE} --set backup.tokenSecret=nightly")
-    harness.shell(manual("docs/operating/backup.md", "create job").replace("ap-northeast-1", "local"), 300)
+    harness.shell(manual("docs/operating/backup.md", "backup-now").replace("ap-northeast-1", "local"), 300)
     harness.shell(f"{UPGRADE} --set restore.copy=orders")
     harness.shell("kubectl -n synod wait job --selector app.kubernetes.io/name=synod-restore --for condition=Complete --timeout 5m")
     # The new port restarts the pods, which runs their preStop hooks.

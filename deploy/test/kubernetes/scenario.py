@@ -25,6 +25,7 @@ from harness import CHART_MANUAL, CLUSTER, IMAGE, NODES, OLD_IMAGE, ROLLOUT, UPG
 from rig.repository import ROOT, manual, released_deploy
 
 RESTORE_MANUAL = "docs/operating/restore.md"
+RESTORE_REFERENCE = "docs/reference/behaviour/restore.md"
 # Limits in seconds: for stopping a cluster, for a hung node to be ready again, and for writes to resume after a machine dies.
 STOP_TIMEOUT, HANG_TIMEOUT, FAILOVER_TIMEOUT = 90, 120, 10
 
@@ -122,8 +123,8 @@ def scale(harness: Harness) -> None:
 def restore(harness: Harness) -> None:
     """The check of the writes after this step reads the restored cluster."""
     harness.pause_writer(True)
-    harness.shell(manual("docs/operating/backup.md", "create job").replace("ap-northeast-1", "local"))
-    harness.shell(manual(RESTORE_MANUAL, "restore.yesterday") + manual(RESTORE_MANUAL, "restore/job.yaml"))
+    harness.shell(manual("docs/operating/backup.md", "backup-now").replace("ap-northeast-1", "local"))
+    harness.shell(manual(RESTORE_MANUAL, "restore.yesterday") + manual(RESTORE_REFERENCE, "restore/job.yaml"))
     keyspaces = harness.shell("kubectl -n synod exec synod-0 -- /usr/bin/synod keyspace list")
     assert "yesterday" in keyspaces and "copy" in keyspaces, keyspaces
     harness.shell(manual(RESTORE_MANUAL, "cluster=restored") + f"{UPGRADE} --set bootstrapUntil=")
