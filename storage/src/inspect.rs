@@ -19,8 +19,8 @@ use crate::journal::{self, Identity, JournalReport};
 use crate::machine::StateReport;
 use crate::snapshot::installed;
 use crate::store::{
-    CREATION_DIR, DirectoryStatus, JOURNAL_UNUSABLE_FILE, STATE_DAMAGED_FILE, directory_status, interrupted_message,
-    is_file_system_entry, journal_dir, owner, owner_mismatch, read_marker, state_dir,
+    CREATION_DIR, DIVERGED_STATE_DIR, DirectoryStatus, JOURNAL_UNUSABLE_FILE, STATE_DAMAGED_FILE, directory_status,
+    interrupted_message, is_file_system_entry, journal_dir, owner, owner_mismatch, read_marker, state_dir,
 };
 use crate::tables::{RocksTables, TablesError};
 
@@ -346,39 +346,46 @@ fn extra_entries(dir: &Path) -> Result<Vec<ExtraEntry>, InspectError> {
         .into_iter()
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
         .filter(|name| name != "journal" && name != "state")
-        .map(|name| {
-            let what = if is_file_system_entry(name.as_ref()) {
-                "created by the file system"
-            } else if name == "incoming" {
-                "a snapshot that was being fetched; the next start installs it if it is complete, and removes it otherwise"
-            } else if name == CREATION_DIR {
-                "left over from the creation of the directory; the next start removes it"
-            } else if name == STATE_DAMAGED_FILE {
-                "makes the next start replace the state with a snapshot"
-            } else if name == JOURNAL_UNUSABLE_FILE {
-                "describes the error that was found in the journal while the node ran"
-            } else if ["founded.toml", "join.toml", "restored.toml"].contains(&name.as_str()) {
-                "the first configuration of the cluster"
-            } else if name == "peers.toml" {
-                "the wire versions of other nodes"
-            } else if name == "comparison.json" {
-                "the results of comparisons with other replicas"
-            } else if name == crate::store::DIVERGED_STATE_DIR {
-                "a state that a majority of replicas contradicted; move it away to allow another automatic repair"
-            } else if name == "renewals.json" {
-"the short-lived certificates that the node has used last"
-            } else if name == "tenants.txt" {
-                "the keyspaces that have had their own client CA"
-            } else if name == "keyspaces" {
-                "the other keyspaces"
-            } else if name.starts_with("state") {
-                "a damaged state that was moved aside; remove it once the cause of the damage is known"
-            } else {
-                "not part of a data directory"
-            };
-            ExtraEntry { name, what }
+        .map(|name| ExtraEntry {
+            what: describe_entry(&name),
+            name,
         })
         .collect();
     leftovers.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(leftovers)
+}
+
+/// Describes an entry of a data directory other than the journal and the state.
+fn describe_entry(name: &str) -> &'static str {
+    match name {
+        _ if is_file_system_entry(name.as_ref()) => "created by the file system",
+        "incoming" => {
+            "a snapshot that was being fetched; the next start installs it if it is complete, and removes it otherwise"
+        }
+        CREATION_DIR => "left over from the creation of the directory; the next start removes it",
+        STATE_DAMAGED_FILE => "makes the next start replace the state with a snapshot",
+        JOURNAL_UNUSABLE_FILE => "describes the error that was found in the journal while the node ran",
+        DIVERGED_STATE_DIR => {
+            "a state that a majority of replicas contradicted; move it away to allow another automatic repair"
+        }
+        "founded.toml" | "join.toml" | "restored.toml" => "the first configuration of the cluster",
+        "peers.toml" => "the wire versions of other nodes",
+        "comparison.json" => "the results of comparisons with other replicas",
+        "renewals.json" => "the short-lived certificates that the node has used last",
+        "tenants.txt" => "the keyspaces that have had their own client CA",
+        "keyspaces" => "the other keyspaces",
+        "promotion" => "marks a learner that is to be promoted automatically",
+        "CLOCK" => "records that the node's clock rate differed from its leader's",
+        "LEASE-DURATION" => "the longest leader lease that may still be granted",
+        "REVISION-AGES" => "the ages of revisions, for compaction by age",
+        "DELETIONS" => "how long the node has known of each deleted keyspace",
+        "drill.json" => "the last successful restore drill",
+        "recovery.json" => "the last disaster recovery, and the IDs of all earlier ones",
+        "fenced" => "the data that disaster recoveries have excluded",
+        _ if name.starts_with("backup-mount-") => "the file system on which the backup directory was last mounted",
+        _ if name.starts_with("state") => {
+            "a damaged state that was moved aside; remove it once the cause of the damage is known"
+        }
+        _ => "not part of a data directory",
+    }
 }

@@ -93,6 +93,25 @@ fn an_intact_directory_is_healthy_and_inspection_changes_nothing() {
 }
 
 #[test]
+fn every_documented_entry_of_a_data_directory_is_recognised() {
+    let dir = tempfile::tempdir().expect("a directory");
+    directory(dir.path(), 10, 5);
+    let rows = include_str!("../../../docs/reference/disk-format.md").lines();
+    let rows = rows.skip_while(|line| !line.starts_with("| `journal/`"));
+    let names = rows.map_while(|row| row.strip_prefix("| `")?.split(['`', '/']).next());
+    for name in names
+        .filter(|name| !["journal", "state"].contains(name))
+        .chain(["notes.txt"])
+    {
+        std::fs::write(dir.path().join(name), "").expect("a file");
+    }
+    let entries = inspect(dir.path()).leftovers;
+    assert!(entries.len() > 15, "{entries:?}");
+    let unknown = entries.iter().filter(|entry| entry.what.starts_with("not part of"));
+    assert_eq!(Vec::from_iter(unknown.map(|entry| &entry.name)), ["notes.txt"]);
+}
+
+#[test]
 fn the_directory_of_each_keyspace_is_checked_by_itself() {
     let dir = tempfile::tempdir().expect("a directory");
     let keyspace = dir.path().join("keyspaces/1");
