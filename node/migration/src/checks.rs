@@ -116,28 +116,28 @@ impl Migration<'_> {
         let is_before_3_6 = look.oldest_version().is_none_or(|version| version < (3, 6));
         match etcd.v2_api(&look.responding_members()) {
             V2ApiState::Unknown if is_before_3_6 => findings.warnings.push(
-                "cannot check for keys in the v2 API, which are neither copied nor fenced: the old etcd's client port does not respond \
+                "cannot check for keys in the v2 API, which are neither copied nor blocked: the old etcd's client port does not respond \
                  to HTTP/1. If it runs with --enable-v2, check /v2/keys at its --listen-client-http-urls"
                     .to_owned(),
             ),
             V2ApiState::Disabled | V2ApiState::Unknown => {}
             V2ApiState::Empty => (findings.warnings)
-                .push("the old etcd serves the v2 API, which Synod lacks and the fence does not stop. It lists no keys".to_owned()),
+                .push("the old etcd serves the v2 API, which Synod lacks and the switch does not block. It lists no keys".to_owned()),
             V2ApiState::InUse => findings.add(
                 leads_to_switch && !self.options.accepted.v2_data,
-                "the old etcd has keys in its v2 API. They are not copied, and the fence does not stop writes to them. Move their clients \
+                "the old etcd has keys in its v2 API. They are not copied, and the switch does not block writes to them. Move their clients \
                  to the v3 API, or switch with --accept-risk v2-data"
                     .to_owned(),
             ),
         }
         if is_before_3_6 {
             findings.warnings.push(
-                "etcd before 3.6 accepts writes again when the fence's alarm NOSPACE is disarmed: stop jobs that disarm alarms before the switch"
+                "etcd before 3.6 accepts writes again when the switch's alarm NOSPACE is disarmed: stop jobs that disarm alarms before the switch"
                     .to_owned(),
             );
             if look.has_authentication() {
                 findings.warnings.push(
-                    "under the fence, etcd before 3.6 lets clients without a password change users and disable authentication, and so read \
+                    "once blocked, etcd before 3.6 lets clients without a password change users and disable authentication, and so read \
                      all keys: allow only trusted clients to reach it, and stop it right after the switch"
                         .to_owned(),
                 );
@@ -214,13 +214,13 @@ impl Migration<'_> {
 fn check_members(etcd: &EtcdClient, look: &SourceEtcdState, findings: &mut CheckResults) {
     if let Some((major, minor)) = look.oldest_version().filter(|version| *version < (3, 3)) {
         let text = format!(
-            "etcd {major}.{minor} lacks the alarm CORRUPT, so it cannot be fenced: upgrade it, or restore a backup"
+            "etcd {major}.{minor} lacks the alarm CORRUPT, so it cannot be blocked: upgrade it, or restore a backup"
         );
         findings.obstacles.push(text);
     }
     if let Some((proxy, _)) = (look.statuses.iter()).find(|(member, status)| etcd.is_proxy(*member, status)) {
         findings.obstacles.push(format!(
-            "{} is a gRPC proxy, which may show only a part of the keys, while the fence stops the whole etcd for all its clients. Give the \
+            "{} is a gRPC proxy, which may show only a part of the keys, while the switch blocks the whole etcd for all its clients. Give the \
              addresses of the members; to move one namespace only, use `etcdctl make-mirror`",
             etcd.url(*proxy)
         ));

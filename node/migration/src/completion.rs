@@ -38,12 +38,12 @@ impl Migration<'_> {
         let lifted = retry_until(Instant::now() + STEP_RETRY_TIMEOUT, || follower.lift_fences());
         lifted.map_err(|error| {
             CopyError::Fatal(format!(
-                "{name} will never open, but the old etcd may still be fenced: {error}. Repeat the command"
+                "{name} will never open, but the old etcd may still be blocked: {error}. Repeat the command"
             ))
         })?;
         self.reporter.line(
             "copy",
-            &format!("aborted: {name} will never open, and the old etcd is not fenced"),
+            &format!("aborted: {name} will never open, and the old etcd is not blocked"),
         );
         let clients = self.clients();
         if !clients.is_empty() && !self.options.ignore_clients {
@@ -204,7 +204,7 @@ impl Migration<'_> {
                 "{name} is the copy of another etcd, with another cluster id (see `synod keyspace list`): check the address, or choose another name"
             ),
             CopyError::Rejected(MirrorRejection::Open) => format!(
-                "{name} is open, and may have writes that the old etcd lacks: keep the old etcd fenced. To return to etcd, use --rollback"
+                "{name} is open, and may have writes that the old etcd lacks: keep the old etcd blocked. To return to etcd, use --rollback"
             ),
             CopyError::Rejected(MirrorRejection::Abandoned) => {
                 format!(

@@ -86,7 +86,7 @@ impl MemberError {
             ),
             MemberError::Unsupported(_) => (
                 2,
-                "This server lacks alarms, leases or users, as kine does, so it cannot be fenced. Stop its clients, and copy its keys with `etcdctl make-mirror`",
+                "This server lacks alarms, leases or users, as kine does, so it cannot be blocked. Stop its clients, and copy its keys with `etcdctl make-mirror`",
             ),
             MemberError::Learner => (3, "Give the address of a voting member"),
             MemberError::Server(_) => (4, "Check the old etcd with `etcdctl endpoint health --cluster`"),

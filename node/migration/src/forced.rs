@@ -102,7 +102,7 @@ impl Migration<'_> {
             HumanCount(at.cast_unsigned()),
             if auth_enabled { "enabled" } else { "disabled" }
         );
-        let next = "never start the old etcd again, because it has no fence. Remove its addresses from the clients";
+        let next = "never start the old etcd again, because it is not blocked. Remove its addresses from the clients";
         self.reporter
             .line_with("copy", &copy, json!({ "open": true, "revision": at }));
         self.reporter.line("next", next);

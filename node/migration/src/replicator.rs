@@ -225,7 +225,7 @@ impl<'a> Replicator<'a> {
     pub(super) fn lift_fences(&self) -> Result<(), CopyError> {
         if self.etcd.disarm(|alarm| self.mirror.is_obsolete_fence(alarm))? {
             self.reporter
-                .note("removed the fence of an unfinished switch from the old etcd");
+                .note("removed the alarms of an unfinished switch from the old etcd");
         }
         Ok(())
     }

@@ -68,7 +68,7 @@ impl Replicator<'_> {
                 Err(error) if next == step => {
                     if reported.replace(step) != Some(step) {
                         self.reporter.note(&format!(
-                            "the old etcd may be fenced, retrying until that is resolved: {error}"
+                            "the old etcd may be blocked, retrying until that is resolved: {error}"
                         ));
                     }
                     std::thread::sleep(RETRY_DELAY);
@@ -176,7 +176,7 @@ impl Replicator<'_> {
             .all(|kind| alarms.of(*kind).any(|alarm| alarm == self.mirror.turn))
         {
             return Err(CopyError::Transient(
-                "somebody has disarmed an alarm of the fence".to_owned(),
+                "somebody has disarmed an alarm of the switch".to_owned(),
             ));
         }
         // The fence does not stop changes to users and roles.
@@ -240,7 +240,7 @@ impl Replicator<'_> {
         std::thread::sleep(self.watch_timeout);
         if self.etcd.alarms()?.has(is_own) {
             return Err(CopyError::Transient(
-                "a slow member has raised the fence again".to_owned(),
+                "a slow member has raised the alarms again".to_owned(),
             ));
         }
         Ok(())
@@ -263,19 +263,19 @@ fn cancelled_error(failure: Option<CopyError>) -> CopyError {
         error => error.to_string(),
     };
     CopyError::Fatal(format!(
-        "the switch is cancelled, and its fence is removed: {reason}. Nothing is lost: repeat the command"
+        "the switch is cancelled, and etcd is unblocked: {reason}. Nothing is lost: repeat the command"
     ))
 }
 
 fn still_fenced_error(reason: &str) -> CopyError {
     CopyError::Fatal(format!(
-        "{reason}. The old etcd is still fenced, and accepts no writes: fix the cause, and repeat the command with --switch or --abort"
+        "{reason}. The old etcd is still blocked, and accepts no writes: fix the cause, and repeat the command with --switch or --abort"
     ))
 }
 
 pub(super) fn foreign_alarm_error(id: u64) -> String {
     format!(
-        "the old etcd has the alarm CORRUPT for the member {id:x}, which is not a fence of this keyspace. If it was migrated into another keyspace, \
+        "the old etcd has the alarm CORRUPT for the member {id:x}, which is not from a switch to this keyspace. If it was migrated into another keyspace, \
          use that one. Otherwise find out why, and clear the alarm with `etcdctl alarm disarm`"
     )
 }

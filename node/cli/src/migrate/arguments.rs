@@ -50,7 +50,7 @@ impl ValueEnum for MigrationRisk {
     fn to_possible_value(&self) -> Option<PossibleValue> {
         let (name, help) = match self {
             MigrationRisk::Quorum(risk) => return risk.to_possible_value(),
-            MigrationRisk::V2Data => ("v2-data", "Keys of etcd's v2 API are neither copied nor fenced"),
+            MigrationRisk::V2Data => ("v2-data", "Keys of etcd's v2 API are neither copied nor blocked"),
             MigrationRisk::LostWrites => (
                 "lost-writes",
                 "The old etcd is lost, and the copy opens without its last writes",
@@ -131,7 +131,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "60s")]
     lease_ttl: Duration,
     /// Timeout for each request to a node or to the old etcd. It is also the minimum time that a switch may keep the
-    /// old etcd fenced [default: 3s for nodes, 5s for the old etcd]
+    /// old etcd blocked [default: 3s for nodes, 5s for the old etcd]
     #[arg(long, value_parser = parse_duration)]
     timeout: Option<Duration>,
     /// Like --timeout, but only for the old etcd

@@ -33,7 +33,7 @@ impl Reporter for ConsoleReporter {
     }
 
     fn on_fenced(&self) {
-        print_step("fenced", "the old etcd is fenced");
+        print_step("fenced", "the old etcd is blocked");
     }
 
     fn start_progress(&self) -> Box<dyn ProgressDisplay> {

@@ -126,7 +126,7 @@ pub(crate) async fn roll_back(log: &AdminState) -> Result<i64, ImportError> {
     let command = Command::Guarded(GuardedCommand { auth, payload }).encode();
     let CommandResult { revision, result } = log.requests.propose(command, log.request_timeout).await?;
     result?;
-    info!(revision = revision.0, "migration rolled back, keyspace fenced");
+    info!(revision = revision.0, "migration rolled back, keyspace blocked");
     Ok(revision.0)
 }
 

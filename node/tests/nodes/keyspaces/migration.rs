@@ -224,7 +224,7 @@ async fn a_migration_under_load_survives_killed_commands() {
         let lease = lease.expect("a lease").into_inner();
         assert_eq!((lease.granted_ttl, lease.keys.len()), (3600, keys));
     }
-    refused(&cluster, &format!("{line} --abort"), "keep the old etcd fenced").await;
+    refused(&cluster, &format!("{line} --abort"), "keep the old etcd blocked").await;
     refused(
         &cluster,
         &line.replace("orders", "twin"),
@@ -354,7 +354,7 @@ async fn a_migration_can_be_tried_aborted_and_rejected_with_a_reason() {
     refused(
         &cluster,
         &line("orders", " --switch --yes"),
-        "not a fence of this keyspace",
+        "not from a switch to this keyspace",
     )
     .await;
     alarm(&old, AlarmAction::Activate, turn).await;
