@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
-"""Checks that every link between the pages of this repository leads to an existing file and heading."""
+"""Checks that every link between pages, and every page that another file cites, leads to an existing file and heading.
+
+Messages, alerts, settings and scripts cite a page by a path with a directory. An anchor may follow it, or a comma and a
+heading in double quotes.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +14,17 @@ from functools import cache
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent.parent
+CITATION = re.compile(
+    r"(?<![\w$/.-])(?P<path>(?:[\w.-]+/)+[\w.-]+\.md)\b"
+    r'(?:#(?P<anchor>[\w-]+)|, \\?"(?P<heading>[^"\\\n]+)\\?")?'
+)
+# A fixture with a version in its name records that release, including the paths that its pages had.
+RELEASE_FIXTURE = re.compile(r"/(fixtures|testdata)/[^/]*-\d+\.\d+\.\d+\.\w+$")
+
+
+def anchor_of(heading: str) -> str:
+    words = re.sub(r"\[([^\]]*)\]\([^)]*\)", r"\1", heading).lower()
+    return re.sub(r"[^\w\- ]", "", words).replace(" ", "-")
 
 
 @cache
@@ -18,8 +33,7 @@ def anchors(page: Path) -> frozenset[str]:
     text = re.sub(r"^```.*?^```", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
     names: list[str] = []
     for heading in re.findall(r"^#+ +(.+?)\s*$", text, re.MULTILINE):
-        words = re.sub(r"\[([^\]]*)\]\([^)]*\)", r"\1", heading).lower()
-        name = re.sub(r"[^\w\- ]", "", words).replace(" ", "-")
+        name = anchor_of(heading)
         names.append(f"{name}-{names.count(name)}" if name in names else name)
     return frozenset(names)
 
@@ -32,24 +46,66 @@ def fault(page: Path, target: str) -> str | None:
     other = (page.parent / path).resolve() if path else page
     if not other.exists():
         return "there is no such file"
-    return f"{other.name} has no such heading" if anchor and other.suffix == ".md" and anchor not in anchors(other) else None
+    if anchor and other.suffix == ".md" and anchor not in anchors(other):
+        return f"{other.name} has no such heading"
+    return None
+
+
+def links(text: str) -> list[str]:
+    prose = re.sub(r"^```.*?^```|`[^`\n]*`", "", text, flags=re.MULTILINE | re.DOTALL)
+    return re.findall(r"\]\(([^)\s]+)\)", prose)
+
+
+def citations(file: Path, text: str) -> list[str]:
+    """The pages that a file cites, as links from that file. A path starts at its directory or at any above it."""
+    joined = re.sub(r"\\\n\s*", "", text).replace("\\n", "\n")
+    prefixes = ["../" * level for level in range(len(file.relative_to(ROOT).parts))]
+    targets = []
+    for cited in CITATION.finditer(joined):
+        paths = [prefix + cited["path"] for prefix in prefixes]
+        path = next((path for path in paths if (file.parent / path).exists()), cited["path"])
+        anchor = cited["anchor"] or anchor_of(cited["heading"] or "")
+        targets.append(f"{path}#{anchor}" if anchor else path)
+    return targets
+
+
+def faults_in(file: Path, targets: list[str]) -> list[str]:
+    return [f"{file.relative_to(ROOT)}: {target}: {wrong}" for target in targets if (wrong := fault(file, target))]
+
+
+def undetected_faults() -> list[str]:
+    """Shows that the check can fail, with one broken reference of each kind."""
+    file = Path(__file__).resolve()
+    # These are assembled from parts, because this file is checked too.
+    index = "docs/README" + ".md"
+    broken = {
+        "a link to a missing page": links("[text](missing.md)"),
+        "a link to a missing heading": links("[text](README.md#missing)"),
+        "a citation of a missing page": citations(file, "see docs/missing" + ".md."),
+        "a citation of a missing anchor": citations(file, f"runbook_url: {index}#missing"),
+        "a citation of a missing heading": citations(file, f'see {index}, \\\n    \\"Missing heading\\"'),
+    }
+    return [f"{kind} is not detected" for kind, targets in broken.items() if not faults_in(file, targets)]
 
 
 def main() -> int:
-    listed = subprocess.run(["git", "ls-files", "*.md"], cwd=ROOT, capture_output=True, text=True, check=True)
-    count, faults = 0, []
-    pages = [ROOT / name for name in listed.stdout.splitlines() if (ROOT / name).exists()]
-    for page in pages:
-        text = re.sub(r"^```.*?^```|`[^`\n]*`", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
-        for target in re.findall(r"\]\(([^)\s]+)\)", text):
-            count += 1
-            if wrong := fault(page, target):
-                faults.append(f"{page.relative_to(ROOT)}: {target}: {wrong}")
-    if not fault(ROOT / "README.md", "README.md#no-such-heading"):
-        faults.append("a heading that does not exist is not noticed")
+    listed = subprocess.run(["git", "ls-files"], cwd=ROOT, capture_output=True, text=True, check=True)
+    link_count, citation_count, faults = 0, 0, undetected_faults()
+    for name in listed.stdout.splitlines():
+        file = ROOT / name
+        if not file.is_file() or RELEASE_FIXTURE.search(name):
+            continue
+        text = file.read_text(errors="replace")
+        if file.suffix == ".md":
+            targets = links(text)
+            link_count += len(targets)
+        else:
+            targets = citations(file, text) if ".md" in text else []
+            citation_count += len(targets)
+        faults += faults_in(file, targets)
     for sentence in faults:
         print(sentence, file=sys.stderr)
-    print(f"links: {count} in {len(pages)} pages, {len(faults)} faults")
+    print(f"links: {link_count} in pages, {citation_count} in other files, {len(faults)} faults")
     return 1 if faults else 0
 
 

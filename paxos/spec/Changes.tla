@@ -1,7 +1,7 @@
 ------------------------------- MODULE Changes -------------------------------
 (***************************************************************************)
 (* Changing the configuration, members and quorums together, while the log *)
-(* goes on: rules R1, R2, R3 and R6 of docs/protocol.md.                   *)
+(* goes on: rules R1, R2, R3 and R6 of docs/internals/protocol.md.         *)
 (*                                                                         *)
 (* Synod.tla has disks and messages, but no retirement.  Here acceptors    *)
 (* are told in two facts each, what they have promised and what they have  *)
