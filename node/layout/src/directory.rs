@@ -170,9 +170,9 @@ pub(crate) fn read_certificate(
 pub(crate) fn read_settings(node_dir: &Path) -> Result<Table, CertsError> {
     let path = node_dir.join(SETTINGS_FILE);
     let text = fs::read_to_string(&path).map_err(file_error("read", &path))?;
-    toml::from_str(&text).map_err(|error| CertsError::Content {
+    settings::toml_error::from_str(&text).map_err(|error| CertsError::Content {
         path,
-        reason: error.message().to_owned(),
+        reason: error.to_string(),
     })
 }
 

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::FileError;
 use super::join::write_atomically;
 use super::keys::SettingsReader;
+use super::toml_error;
 
 /// The name of the file in the data directory.
 pub const FILE_NAME: &str = "founded.toml";
@@ -39,7 +40,7 @@ pub(super) fn load(data_dir: &Path) -> Result<Option<Configuration>, FileError> 
         remedy: "Copy it from another initial member, or remove it if `system` and [[member]] in the settings are unchanged since \
                  the first start",
     };
-    let founding: BootstrapRecord = toml::from_str(&text).map_err(|error| changed(&error.message()))?;
+    let founding: BootstrapRecord = toml_error::from_str(&text).map_err(|error| changed(&error))?;
     Configuration::new(founding.genesis)
         .map(Some)
         .map_err(|faults| changed(&faults))

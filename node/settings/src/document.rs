@@ -4,27 +4,33 @@ use config::{Map, Value, ValueKind};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+use super::toml_error;
 use super::validation::SettingError;
 
 /// Parses `text`, and returns the valid values and the syntax errors. `name` is the file name for error messages.
+///
+/// A syntax error may hide the rest of the file, so callers report such errors alone.
 pub fn parse(name: &str, text: &str) -> (Map<String, Value>, Vec<SettingError>) {
     let lines = LineIndex {
         name,
         starts: line_starts(text),
     };
-    let (table, errors) = DeTable::parse_recoverable(text);
-    let faults = errors
-        .iter()
-        .map(|error| {
-            let at = error.span().map_or(0, |span| span.start);
-            let line = text.lines().nth(lines.number(at) - 1).unwrap_or_default();
-            let space = line.chars().find(|letter| letter.is_whitespace() && !letter.is_ascii());
-            let hint = space.map_or(String::new(), |space| {
-                format!("; replace the special space U+{:04X} in this line", u32::from(space))
-            });
-            SettingError::new(&lines.origin(at), "", format!("not TOML: {}{hint}", error.message()))
-        })
-        .collect();
+    let (table, mut errors) = DeTable::parse_recoverable(text);
+    let start = |error: &toml::de::Error| error.span().map_or(0, |span| span.start);
+    errors.sort_by_key(start);
+
+    let mut faults = Vec::<SettingError>::new();
+    for error in &errors {
+        let position = toml_error::locate(text, start(error));
+        if faults.last().is_none_or(|last| last.line != position.number) {
+            let reason = toml_error::explain_syntax(text, error);
+            faults.push(SettingError::new(&lines.origin(start(error)), "", reason));
+        }
+        // The keys after a wrong header end up in another table, so their errors would mislead.
+        if position.is_header() {
+            break;
+        }
+    }
     (lines.table(table.get_ref()), faults)
 }
 
@@ -118,5 +124,11 @@ mod tests {
         let mut lines: Vec<_> = faults.iter().map(|fault| fault.line).collect();
         lines.sort_unstable();
         assert_eq!(lines, [1, 3], "{faults:?}");
+
+        let (_, faults) = parse("f", "[member]\nnode = 1\n[member]\nnode = 2\n");
+        assert!(
+            matches!(&faults[..], [only] if only.line == 3 && only.reason.contains("[[member]]")),
+            "{faults:?}"
+        );
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use config::{Map, Value, ValueKind};
-use quorum::{Configuration, ErrorLocation, Member, NodeId, Proposal};
+use quorum::{Configuration, ErrorLocation, Member, NodeId, Proposal, Role};
 
 use super::bootstrap::{self, has_same_quorums};
 use super::document::to_toml;
@@ -13,6 +13,7 @@ use super::join::ValidatedJoin;
 use super::keys::{self, SettingsReader, nearest, unknown};
 use super::normalize::{host_and_port, normalize_member};
 use super::restored;
+use super::toml_error::explain_value;
 use super::validation::SettingError;
 
 /// The keys of a `[[member]]` table. The first `REQUIRED_MEMBER_KEYS` of them are required.
@@ -151,7 +152,7 @@ fn check_as(values: &Map<String, Value>, read: fn(&mut Member)) -> Result<Config
             return Err(vec![SettingError::new(
                 &origin("member"),
                 "member",
-                "is not a list of [[member]] tables",
+                "is not a list of tables: write [[member]], in double brackets, for each node",
             )]);
         }
         None => {
@@ -163,46 +164,35 @@ fn check_as(values: &Map<String, Value>, read: fn(&mut Member)) -> Result<Config
         }
     };
     for (position, member) in members.iter().enumerate() {
-        faults.extend(check_table_keys(
-            "member",
-            position,
-            member,
-            &MEMBER_KEYS,
-            REQUIRED_MEMBER_KEYS,
-        ));
-        if faults.is_empty()
-            && let Err(error) = to_toml(member).try_into::<Member>()
-        {
-            let origin =
-                origin_of_message(member, error.message()).unwrap_or_else(|| member.origin().unwrap_or("").to_owned());
-            faults.push(SettingError::new(
-                &origin,
-                &format!("member {}", position + 1),
-                one_line(error.message()),
-            ));
-        }
+        let wrong_keys = check_table_keys("member", position, member, &MEMBER_KEYS, REQUIRED_MEMBER_KEYS);
+        faults.extend(if wrong_keys.is_empty() {
+            check_member_values(member)
+        } else {
+            wrong_keys
+        });
     }
+    let table = toml::Table::from_iter(
+        ["epoch", "alpha", "system", "member"]
+            .into_iter()
+            .filter_map(|key| Some((key.to_owned(), numeric(key, to_toml(values.get(key)?))))),
+    );
+    let invalid = |key: &str, error: toml::de::Error| invalid_value(&origin(key), key, &error);
+    let epoch = table
+        .get("epoch")
+        .and_then(|value| value.clone().try_into::<u64>().err());
+    let alpha = table
+        .get("alpha")
+        .and_then(|value| value.clone().try_into::<u32>().err());
+    faults.extend(epoch.map(|error| invalid("epoch", error)));
+    faults.extend(alpha.map(|error| invalid("alpha", error)));
     if !faults.is_empty() {
         return Err(faults);
     }
-    let table = ["epoch", "alpha", "system", "member"]
-        .into_iter()
-        .filter_map(|key| Some((key.to_owned(), numeric(key, to_toml(values.get(key)?)))))
-        .collect();
-    let mut proposal: Proposal = toml::Value::Table(table).try_into().map_err(|error: toml::de::Error| {
-        // The members are valid, so the error is in another key, which the message names.
-        let key = ["system", "alpha", "epoch"]
-            .into_iter()
-            .find(|key| error.to_string().contains(key))
-            .unwrap_or("system");
-        // Keep the line breaks, because the message for an invalid quorum system uses them to mark the position of the
-        // error.
-        vec![SettingError::new(
-            &origin(key),
-            key,
-            format!("is invalid: {}", error.message()),
-        )]
-    })?;
+
+    // All other keys are valid.
+    let mut proposal: Proposal = toml::Value::Table(table)
+        .try_into()
+        .map_err(|error| vec![invalid("system", error)])?;
     proposal.members.iter_mut().for_each(read);
     Configuration::new(proposal).map_err(|found| {
         let located = found.iter().map(|fault| {
@@ -319,7 +309,13 @@ fn check_table_keys(list: &str, position: usize, entry: &Value, known: &[&str], 
         .iter()
         .filter(|(key, _)| !known.contains(&key.as_str()))
         .map(|(key, value)| {
-            let reason = unknown("key", nearest(key, known));
+            let is_top_level =
+                keys::SCALAR_KEYS.contains(&key.as_str()) || keys::CONFIGURATION_KEYS.contains(&key.as_str());
+            let reason = if is_top_level {
+                format!("is not a known key; {key} belongs above the first table of the file")
+            } else {
+                unknown("key", nearest(key, known))
+            };
             SettingError::new(value.origin().unwrap_or(origin), &format!("{list}.{key}"), reason)
         });
     missing.chain(strange).collect()
@@ -333,14 +329,32 @@ fn origin_in(entry: &Value, key: &str) -> String {
     inner.or(entry.origin()).unwrap_or("").to_owned()
 }
 
-/// Returns where the key that serde's error message mentions was set, if the message mentions a key.
-fn origin_of_message(entry: &Value, message: &str) -> Option<String> {
-    let key = MEMBER_KEYS.iter().find(|key| message.contains(*key))?;
-    Some(origin_in(entry, key))
+/// Returns an error for each value of the wrong type in a `[[member]]` table that has the right keys.
+fn check_member_values(member: &Value) -> Vec<SettingError> {
+    let table = to_toml(member);
+    let Err(error) = table.clone().try_into::<Member>() else {
+        return Vec::new();
+    };
+
+    let mut faults = Vec::new();
+    for key in MEMBER_KEYS {
+        let Some(value) = table.get(key).cloned() else { continue };
+        let wrong = match key {
+            "node" | "incarnation" => value.try_into::<u64>().err(),
+            "role" if value.is_str() => value.try_into::<Role>().err(),
+            _ => value.try_into::<String>().err(),
+        };
+        faults.extend(wrong.map(|error| invalid_value(&origin_in(member, key), &format!("member.{key}"), &error)));
+    }
+    if faults.is_empty() {
+        faults.push(invalid_value(member.origin().unwrap_or(""), "member", &error));
+    }
+    faults
 }
 
-fn one_line(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
+/// Keeps the line breaks of the message, with which that of a quorum system marks the position of the error.
+fn invalid_value(origin: &str, key: &str, error: &toml::de::Error) -> SettingError {
+    SettingError::new(origin, key, format!("is invalid: {}", explain_value(error.message())))
 }
 
 /// Converts `alpha` and `epoch` to integers, because values from environment variables and flags are strings.

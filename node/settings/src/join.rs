@@ -20,6 +20,7 @@ use thiserror::Error;
 use super::FileError;
 use super::credentials::{self, CredentialDirectory};
 use super::keys::SettingsReader;
+use super::toml_error::{self, TomlError};
 use super::value_error::ValueError;
 
 /// The name of the copy in the data directory.
@@ -63,8 +64,8 @@ pub enum JoinDocumentError {
     #[error(transparent)]
     Unreadable(#[from] TextError),
     /// The text does not parse.
-    #[error("is not a join document from `synod member`: {}", .0.message())]
-    Malformed(Box<toml::de::Error>),
+    #[error("is not a join document from `synod member`: {0}")]
+    Malformed(TomlError),
     /// One of the two configurations is invalid.
     #[error("has an invalid {which} configuration: {faults}")]
     InvalidConfiguration {
@@ -94,7 +95,7 @@ impl JoinDocument {
 
     /// Parses a join document.
     pub fn parse(text: &str) -> Result<JoinDocument, JoinDocumentError> {
-        toml::from_str(text).map_err(|error| JoinDocumentError::Malformed(Box::new(error)))
+        toml_error::from_str(text).map_err(JoinDocumentError::Malformed)
     }
 
     fn check(self) -> Result<ValidatedJoin, JoinDocumentError> {

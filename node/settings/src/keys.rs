@@ -340,6 +340,12 @@ pub(super) fn unknown_keys(values: Map<String, Value>) -> Vec<SettingError> {
 /// Returns the message for an unknown key. If the key resembles the old name of a setting, the message suggests the
 /// current name.
 fn unknown_key(key: &str, known: impl Iterator<Item = &'static str>) -> String {
+    if let Some(example) = SCALAR_KEYS
+        .iter()
+        .find_map(|known| known.strip_prefix(key)?.strip_prefix('.'))
+    {
+        return format!("is a table: write [{key}] on a line of its own, and its keys, such as {example}, below it");
+    }
     let candidates: Vec<&str> = known.chain(ALIASES.map(|(old, _)| old)).collect();
     unknown("key", nearest(key, &candidates).map(current_name))
 }
@@ -356,7 +362,7 @@ pub(super) fn variable(key: &str) -> String {
     format!("SYNOD_{}", key.replace('.', "_").to_uppercase())
 }
 
-/// Flattens nested tables into dotted keys. `system` is kept whole, because its value may be a table.
+/// Flattens nested tables into dotted keys. The [`CONFIGURATION_KEYS`] are kept whole.
 pub(super) fn flatten(prefix: &str, table: Map<String, Value>, into: &mut BTreeMap<String, Value>) {
     for (key, value) in table {
         let path = if prefix.is_empty() {
@@ -364,8 +370,12 @@ pub(super) fn flatten(prefix: &str, table: Map<String, Value>, into: &mut BTreeM
         } else {
             format!("{prefix}.{key}")
         };
+        // An empty table, such as `[dial]`, sets nothing.
+        let is_kept = |inner: &Map<String, Value>| {
+            path == "system" || (CONFIGURATION_KEYS.contains(&path.as_str()) && !inner.is_empty())
+        };
         match value.kind {
-            ValueKind::Table(inner) if path != "system" => flatten(&path, inner, into),
+            ValueKind::Table(inner) if !is_kept(&inner) => flatten(&path, inner, into),
             _ => {
                 into.insert(path, value);
             }

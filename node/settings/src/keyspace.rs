@@ -17,6 +17,7 @@ use thiserror::Error;
 use super::Settings;
 use super::join::write_atomically;
 use super::keys::socket;
+use super::toml_error;
 use super::value_error::ValueError;
 
 /// The keyspace that every cluster has. It receives the requests that name no keyspace.
@@ -165,9 +166,9 @@ impl KeyspaceRecord {
             path: path.to_owned(),
             cause,
         })?;
-        toml::from_str(&text).map_err(|error| RecordError::Modified {
+        toml_error::from_str(&text).map_err(|error| RecordError::Modified {
             path: path.to_owned(),
-            reason: error.message().to_owned(),
+            reason: error.to_string(),
         })
     }
 

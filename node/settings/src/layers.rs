@@ -102,7 +102,7 @@ impl SettingsLayers {
         let mut file = BTreeMap::new();
         if let Some((name, _, text)) = &self.file {
             let (values, errors) = document::parse(name, text);
-            merged.errors = errors;
+            merged.syntax_errors = errors;
             keys::flatten("", values, &mut file);
         }
         let mut environment = BTreeMap::new();
@@ -128,6 +128,8 @@ impl SettingsLayers {
                 Value::new(Some(&format!("the flag for {key}")), value.clone()),
             )
         });
+        let origins =
+            keys::CONFIGURATION_KEYS.map(|key| (key, file.get(key).and_then(Value::origin).map(str::to_owned)));
         let mut builder = Config::builder();
         for mut layer in [file, environment, flags.collect()] {
             merged.resolve_aliases(&mut layer);
@@ -138,6 +140,12 @@ impl SettingsLayers {
             Err(error) => merged
                 .errors
                 .push(SettingError::new("", "", format!("cannot merge the settings: {error}"))),
+        }
+        // Merging drops the origin of a table, which only the file can have.
+        for (key, origin) in origins {
+            if let Some(table) = merged.values.get_mut(key).filter(|value| value.origin().is_none()) {
+                *table = Value::new(origin.as_ref(), table.kind.clone());
+            }
         }
         merged
     }
@@ -160,6 +168,8 @@ fn ignore_personal_token(file: &BTreeMap<String, Value>, environment: &mut BTree
 #[derive(Default)]
 pub(super) struct MergedLayers {
     pub(super) values: Map<String, Value>,
+    /// The errors that keep the file from being read completely.
+    pub(super) syntax_errors: Vec<SettingError>,
     pub(super) errors: Vec<SettingError>,
     /// For each setting that was given under its old name: where it was set, and that old name.
     pub(super) old_names: Vec<(String, &'static str)>,

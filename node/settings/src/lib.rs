@@ -56,6 +56,7 @@ mod self_join;
 mod timing;
 mod tls;
 pub mod token;
+pub mod toml_error;
 mod units;
 mod validation;
 mod value_error;
@@ -262,7 +263,11 @@ impl Settings {
             values,
             errors: mut faults,
             old_names,
+            syntax_errors,
         } = layers.merge();
+        if !syntax_errors.is_empty() {
+            return Err(SettingsErrors(syntax_errors));
+        }
         let mut keys = SettingsReader::new(values, layers.directory());
         let read = Settings::read(&mut keys);
         faults.extend(keys.finish());

@@ -15,6 +15,7 @@ use quorum::{Configuration, Epoch, Proposal};
 use serde::{Deserialize, Serialize};
 
 use super::FileError;
+use super::toml_error;
 
 /// The name of the file in the data directory.
 pub const FILE_NAME: &str = "restored.toml";
@@ -68,9 +69,9 @@ pub(super) fn apply_recorded_epoch(dir: &Path, written: Configuration) -> Result
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(written),
         Err(cause) => return Err(FileError::Unreadable { path, cause }),
     };
-    let restored: RestoreRecord = toml::from_str(&text).map_err(|error| FileError::Modified {
+    let restored: RestoreRecord = toml_error::from_str(&text).map_err(|error| FileError::Modified {
         path,
-        reason: error.message().to_owned(),
+        reason: error.to_string(),
         remedy: "Copy it from another node",
     })?;
     Ok(in_epoch(written, restored.epoch))

@@ -333,6 +333,48 @@ fn conflicts_between_valid_keys_are_reported() {
 }
 
 #[test]
+fn a_mistake_is_reported_once_at_its_line_without_the_names_of_types() {
+    let with_top = |line: &str| format!("{line}\n{MINIMAL}");
+    let with_member = |line: &str| MINIMAL.replace("[[member]]\n", &format!("[[member]]\n{line}\n"));
+    let quoted_node = MINIMAL.replace("[[member]]\nnode = 1", "[[member]]\nnode = \"1\"");
+    for (text, expected) in [
+        (with_top("alpha: 5"), "line 1: not TOML: expected key = value"),
+        (
+            with_top("alpha = -1"),
+            "line 1: alpha is invalid: expected a whole number from 0",
+        ),
+        (
+            with_top("system = { grid = 3 }"),
+            "line 1: system is invalid: expected a table, but found 3",
+        ),
+        (
+            with_top("backup = \"s3://b\""),
+            "line 1: backup is a table: write [backup]",
+        ),
+        (quoted_node, "line 10: member.node is invalid: expected a whole number"),
+        (
+            with_member("zone = 1"),
+            "line 10: member.zone is invalid: expected text in quotes",
+        ),
+        (
+            with_member("role = \"Voter\""),
+            "line 10: member.role is invalid: unknown value \"Voter\"",
+        ),
+        (
+            with_member("alpha = 5"),
+            "line 10: member.alpha is not a known key; alpha belongs above",
+        ),
+        (
+            MINIMAL.replace("[[member]]", "[member]"),
+            "line 9: member is not a list of tables",
+        ),
+    ] {
+        let found = error_messages(&text);
+        assert!(found.len() == 1 && found[0].contains(expected), "{expected}: {found:?}");
+    }
+}
+
+#[test]
 fn members_are_checked_with_their_lines() {
     let broken = MINIMAL.replace("region = \"r\"\n", "regoin = \"r\"\nzone = \"z\"\n");
     assert_eq!(

@@ -25,12 +25,20 @@ pub enum TokenError {
         /// The reason for the failure.
         cause: TextError,
     },
-    /// The file has no token, or an invalid one.
+    /// The file has no token.
+    #[error("{} has no token; generate one with: openssl rand -hex 32", .0.display())]
+    Empty(PathBuf),
+    /// A token is invalid.
     #[error(
-        "{} does not hold one word of {} to {} printable ASCII characters per line; generate a token with: openssl rand -hex 32",
-        .0.display(), MIN_TOKEN_LEN, MAX_TOKEN_LEN
+        "{}, line {line}: expected a token, which is one word of {} to {} printable ASCII characters; generate a token with: openssl rand -hex 32",
+        path.display(), MIN_TOKEN_LEN, MAX_TOKEN_LEN
     )]
-    Malformed(PathBuf),
+    Malformed {
+        /// The file.
+        path: PathBuf,
+        /// The line, counted from 1.
+        line: usize,
+    },
     /// The text after a token is invalid. It may be a secret, so the message does not quote it.
     #[error(
         "{}, line {line}: only a role (viewer, backup, maintainer or admin) and a name may follow a token",
@@ -104,7 +112,8 @@ pub fn read_all(path: &Path) -> Result<Vec<FileToken>, TokenError> {
         };
         let is_plain = secret.bytes().all(|byte| byte.is_ascii_graphic());
         if !is_plain || !(MIN_TOKEN_LEN..=MAX_TOKEN_LEN).contains(&secret.len()) {
-            return Err(TokenError::Malformed(path.to_owned()));
+            let path = path.to_owned();
+            return Err(TokenError::Malformed { path, line });
         }
         let (role, name) = (words.next().map_or(Ok(AdminRole::Admin), str::parse), words.next());
         let (Ok(role), Ok(()), None) = (role, name.map_or(Ok(()), check_name), words.next()) else {
@@ -119,7 +128,7 @@ pub fn read_all(path: &Path) -> Result<Vec<FileToken>, TokenError> {
         tokens.push(FileToken { secret, role, name });
     }
     if tokens.is_empty() {
-        return Err(TokenError::Malformed(path.to_owned()));
+        return Err(TokenError::Empty(path.to_owned()));
     }
     Ok(tokens)
 }
@@ -137,15 +146,16 @@ mod tests {
             std::fs::write(&path, format!("\n {good}\r\n")).expect("written");
             assert_eq!(read(&path).expect("a token"), good);
         }
-        for bad in [
-            "",
-            "short",
-            "0123456789 abcdef",
-            "0123456789abcdef\nshort",
-            "# a comment",
-        ] {
+        for empty in ["", "# a comment"] {
+            std::fs::write(&path, empty).expect("written");
+            assert!(matches!(read(&path), Err(TokenError::Empty(_))), "{empty}");
+        }
+        for (bad, expected) in [("short", 1), ("0123456789 abcdef", 1), ("0123456789abcdef\nshort", 2)] {
             std::fs::write(&path, bad).expect("written");
-            assert!(matches!(read(&path), Err(TokenError::Malformed(_))), "{bad}");
+            assert!(
+                matches!(read(&path), Err(TokenError::Malformed { line, .. }) if line == expected),
+                "{bad}"
+            );
         }
         for bad in ["bakcup", "backup a/b", "backup a b"] {
             std::fs::write(&path, format!("\n0123456789abcdef {bad}")).expect("written");

@@ -76,10 +76,9 @@ impl NodeBackup {
 
     /// Reads a node's settings file.
     pub(super) fn read(path: &Path) -> Result<NodeBackup> {
-        let text = std::fs::read_to_string(path).with_context(|| path.display().to_string())?;
-        // The parser's full message quotes the line, which may contain a secret.
-        let parsed = toml::from_str::<NodeDocument>(&text);
-        let settings = parsed.map_err(|error| anyhow!("{}: {}", path.display(), error.message()))?;
+        let text = base::text::read(path).map_err(|reason| anyhow!("{} {reason}", path.display()))?;
+        let parsed = settings::toml_error::from_str::<NodeDocument>(&text);
+        let settings = parsed.with_context(|| path.display().to_string())?;
         Ok(settings.backup.unwrap_or_default())
     }
 

@@ -134,6 +134,9 @@ fn read(path: &Path, text: &str) -> Checked {
 
 fn read_without(path: &Path, text: &str, ignored_keys: &[&str]) -> Checked {
     let (mut values, mut faults) = document::parse(&path.display().to_string(), text);
+    if !faults.is_empty() {
+        return Err(faults);
+    }
     values.retain(|key, _| !ignored_keys.contains(&key.as_str()));
     let checked = genesis::check(&values);
     faults.extend(genesis::unknown_keys(&values));

@@ -19,6 +19,9 @@ const INHERITED_KEYS: [&str; 3] = ["system", "alpha", "member"];
 /// On failure, returns every error with its line number.
 pub(crate) fn target(name: &str, text: &str, now: &Configuration) -> Result<Configuration, Vec<SettingError>> {
     let (mut values, mut faults) = document::parse(name, text);
+    if !faults.is_empty() {
+        return Err(faults);
+    }
     let (present, _) = document::parse("the cluster", &as_toml(now));
     for key in INHERITED_KEYS {
         if let (None, Some(value)) = (values.get(key), present.get(key)) {
@@ -32,8 +35,7 @@ pub(crate) fn target(name: &str, text: &str, now: &Configuration) -> Result<Conf
                 .filter_map(|member| fill_omitted_keys(member, now).err()),
         );
         if !unknown.is_empty() {
-            faults.extend(unknown);
-            return Err(faults);
+            return Err(unknown);
         }
     }
     // The epoch in the file is ignored, so a wrong one is not an error.

@@ -29,10 +29,10 @@ impl Installation {
     /// Returns `None` for the directory of a cluster on machines.
     pub(crate) fn load(ca_dir: &Path) -> Result<Option<Installation>, CertsError> {
         let path = ca_dir.join(INSTALLATION_FILE);
-        let parsed = bundle::read_optional(&path)?.map(|text| toml::from_str(&text));
+        let parsed = bundle::read_optional(&path)?.map(|text| settings::toml_error::from_str(&text));
         parsed.transpose().map_err(|error| CertsError::Content {
             path,
-            reason: error.message().to_owned(),
+            reason: error.to_string(),
         })
     }
 
