@@ -75,6 +75,13 @@ pub enum KeyspaceRequest {
         /// The new home region.
         home: String,
     },
+    /// A dry run of [`KeyspaceRequest::Move`]. As a request of its own, it is rejected by nodes that lack it.
+    CheckMove {
+        /// The name of the keyspace.
+        name: String,
+        /// The new home region.
+        home: String,
+    },
     /// Enables or disables local reads, with which every node serves linearizable reads itself.
     Reads {
         /// The name of the keyspace.
@@ -140,6 +147,14 @@ pub enum KeyspaceRequest {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         accept: Vec<DeletionRisk>,
     },
+    /// A dry run of [`KeyspaceRequest::Delete`]. As a request of its own, it is rejected by nodes that lack it.
+    CheckDelete {
+        /// The name of the keyspace.
+        name: String,
+        /// The accepted risks.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        accept: Vec<DeletionRisk>,
+    },
     /// Restores a deleted keyspace.
     Undelete {
         /// The name of the keyspace.
@@ -171,12 +186,14 @@ impl KeyspaceRequest {
             KeyspaceRequest::CheckCreate { name, .. } => ("keyspace.create", name, true),
             KeyspaceRequest::Place { name, dry_run, .. } => ("keyspace.place", name, *dry_run),
             KeyspaceRequest::Move { name, .. } => ("keyspace.move", name, false),
+            KeyspaceRequest::CheckMove { name, .. } => ("keyspace.move", name, true),
             KeyspaceRequest::Reads { name, dry_run, .. } => ("keyspace.reads", name, *dry_run),
             KeyspaceRequest::Goal { name, dry_run, .. } => ("keyspace.goal", name, *dry_run),
             KeyspaceRequest::Limit { name, .. } => ("keyspace.limit", name, false),
             KeyspaceRequest::SizeLimit { name, .. } => ("keyspace.limit_size", name, false),
             KeyspaceRequest::ClientCa { name, own } => (client_ca_action(*own), name, false),
             KeyspaceRequest::Delete { name, .. } => ("keyspace.delete", name, false),
+            KeyspaceRequest::CheckDelete { name, .. } => ("keyspace.delete", name, true),
             KeyspaceRequest::Undelete { name } => ("keyspace.undelete", name, false),
             KeyspaceRequest::Purge { name, .. } => ("keyspace.purge", name, false),
         }
@@ -199,12 +216,14 @@ impl KeyspaceRequest {
             }
             KeyspaceRequest::Place { name, .. }
             | KeyspaceRequest::Move { name, .. }
+            | KeyspaceRequest::CheckMove { name, .. }
             | KeyspaceRequest::Reads { name, .. }
             | KeyspaceRequest::Goal { name, .. }
             | KeyspaceRequest::Limit { name, .. }
             | KeyspaceRequest::SizeLimit { name, .. }
             | KeyspaceRequest::ClientCa { name, .. }
             | KeyspaceRequest::Delete { name, .. }
+            | KeyspaceRequest::CheckDelete { name, .. }
             | KeyspaceRequest::Undelete { name } => Some(name),
         }
     }

@@ -86,6 +86,39 @@ impl KeyspaceAdmin {
         Ok(warning)
     }
 
+    /// A dry run of [`KeyspaceAdmin::delete`], which takes no lock. A linearizable read tests the quorum in place of
+    /// the seal.
+    pub(super) async fn check_delete(
+        &self,
+        name: &str,
+        accept: &[DeletionRisk],
+    ) -> Result<Option<String>, KeyspaceError> {
+        let backup_warning = self.wait_for_first_base(name).await;
+        let known = self.read_catalogue().await?;
+        let row = catalogue_entry(&known, name)?;
+        if row.deleted.is_some() {
+            return Ok(Some(format!("{name} is already deleted")));
+        }
+
+        let unsealed = |error| self.accept_unsealed(row, accept).ok_or(error).map(Some);
+        let log = match self.log_of(row) {
+            Ok(log) => log,
+            Err(reason) => return unsealed(KeyspaceError::unserved(name, &reason)),
+        };
+        if let Err(failure) = log.read_barrier(self.default.request_timeout).await {
+            let error = KeyspaceError::request_failed(name, failure);
+            return if lacks_quorum(failure) {
+                unsealed(error)
+            } else {
+                Err(error)
+            };
+        }
+        if !accept.contains(&DeletionRisk::LostWrites) {
+            self.wait_until_reversible(row, &log).await?;
+        }
+        Ok(backup_warning)
+    }
+
     /// Waits until an archived keyspace has a base snapshot, because a replica that stops uploads only its last entries.
     /// Returns a warning if there is none in time, or if archiving fails. Neither may prevent a deletion that frees a disk.
     async fn wait_for_first_base(&self, name: &str) -> Option<String> {

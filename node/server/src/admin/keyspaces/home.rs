@@ -7,6 +7,7 @@ use base::random::random_u64;
 use control::assessment::assess_creation;
 use engine::capacity::admit_keyspace;
 use engine::peer_versions;
+use engine::requests::RequestHandle;
 use quorum::{Configuration, Epoch, Member, Proposal};
 use resources::limits::{MAX_CONCURRENT_OPENS, check_keyspace_limits};
 use settings::keyspace::{DEFAULT, check_name};
@@ -101,13 +102,25 @@ impl KeyspaceAdmin {
 
     /// Moves a keyspace to another home region. This needs a quorum of that keyspace only.
     pub(super) async fn move_home(&self, name: &str, home: String) -> Result<(), KeyspaceError> {
+        let log = self.plan_move(name, &home)?;
+        self.write(name, &log, KeyspaceChange::Home { region: home }).await
+    }
+
+    /// A dry run of [`KeyspaceAdmin::move_home`]. A linearizable read tests the quorum in place of the write.
+    pub(super) async fn check_move(&self, name: &str, home: &str) -> Result<(), KeyspaceError> {
+        let log = self.plan_move(name, home)?;
+        self.await_current_status(name, &log).await
+    }
+
+    /// Validates a move, and returns the keyspace's log.
+    fn plan_move(&self, name: &str, home: &str) -> Result<RequestHandle, KeyspaceError> {
         if name == DEFAULT {
             self.check_versions(&*self.cached_catalogue()?)?;
         }
         let log = self.log_named(name)?;
-        self.check_inside(name, &home)?;
-        check_home(members_of(&log.status())?, &home)?;
-        self.write(name, &log, KeyspaceChange::Home { region: home }).await
+        self.check_inside(name, home)?;
+        check_home(members_of(&log.status())?, home)?;
+        Ok(log)
     }
 
     /// Checks that a new home region is inside the keyspace's placement.

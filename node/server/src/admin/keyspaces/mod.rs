@@ -154,6 +154,7 @@ impl KeyspaceAdmin {
                 return self.place(&name, request).await;
             }
             KeyspaceRequest::Move { name, home } => self.move_home(&name, home).await.map(|()| None),
+            KeyspaceRequest::CheckMove { name, home } => self.check_move(&name, &home).await.map(|()| None),
             KeyspaceRequest::Reads {
                 name,
                 everywhere,
@@ -177,6 +178,7 @@ impl KeyspaceAdmin {
             KeyspaceRequest::SizeLimit { name, bytes } => self.limit_size(&name, bytes).await,
             KeyspaceRequest::ClientCa { name, own } => self.set_client_ca(&name, own).await,
             KeyspaceRequest::Delete { name, id, accept } => self.delete(&name, id, &accept).await,
+            KeyspaceRequest::CheckDelete { name, accept } => self.check_delete(&name, &accept).await,
             KeyspaceRequest::Undelete { name } => self.undelete(&name).await.map(|()| None),
             KeyspaceRequest::Purge { name, id } => self.purge(&name, id).await,
         };

@@ -24,6 +24,9 @@ const REQUIRED_ID_SINCE: u16 = 13;
 /// The first wire version that distinguishes [`CallResponse::UnknownOutcome`] from [`CallResponse::Later`].
 const UNKNOWN_OUTCOME_SINCE: u16 = 13;
 
+/// How a replica begins its response to a request that it does not know. Released versions send this text.
+const UNKNOWN_REQUEST: &str = "a replica cannot decode the request";
+
 /// How many replicas of a keyspace are asked before a request gives up.
 const MAX_ATTEMPTS: usize = 2;
 
@@ -129,6 +132,13 @@ impl KeyspaceAdmin {
                     last_error = Some(KeyspaceError::permanent(reason));
                     break;
                 }
+                Err(CallError::Later(reason)) if reason.starts_with(UNKNOWN_REQUEST) => {
+                    last_error = Some(KeyspaceError::temporary(format!(
+                        "node {}, a replica of {}, runs an older version that does not support this request: \
+                         upgrade it",
+                        replica.node, row.name
+                    )));
+                }
                 Err(CallError::Later(reason)) => {
                     may_have_effect |= version.is_none_or(|version| version < UNKNOWN_OUTCOME_SINCE);
                     last_error = Some(KeyspaceError::temporary(reason));
@@ -154,7 +164,7 @@ impl KeyspaceAdmin {
     pub(crate) async fn serve_forwarded(&self, request: Value, actor: &Actor, via: NodeId) -> CallResponse {
         let request: KeyspaceRequest = match serde_json::from_value(request) {
             Ok(request) => request,
-            Err(error) => return CallResponse::Later(format!("a replica cannot decode the request: {error}")),
+            Err(error) => return CallResponse::Later(format!("{UNKNOWN_REQUEST}: {error}")),
         };
         let (action, name, is_dry_run) = request.describe();
         let executed = if is_dry_run {
