@@ -31,7 +31,7 @@ body:
     attributes:
       label: Support bundle
       description: |
-        Run `synod support-bundle --to support.tar.gz` before you restart anything, and drag the file here. The command
+        Run `synod support-bundle --out support.tar.gz` before you restart anything, and drag the file here. The command
         needs no quorum. Add `--endpoints` and `--token-file` to include the nodes on other machines.
 
         The bundle has no keys, values, tokens, passwords or private keys. It does have addresses, paths, and the names

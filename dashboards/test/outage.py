@@ -101,7 +101,7 @@ def recorded_outage(synod: str, phase_seconds: float) -> Iterator[Recording]:
     with tempfile.TemporaryDirectory(prefix="synod-outage-") as directory:
         stage = Stage(synod, Path(directory))
         try:
-            stage.start("--quorum", "majority")
+            stage.start("--system", "majority")
             recording = run_outage(stage, phase_seconds)
             # Only Prometheus is still needed; it was started last.
             for child in stage.children[:-1]:

@@ -71,7 +71,7 @@ def check(store: Store, server: ApiServer) -> None:
     with ThreadPoolExecutor() as pool:
         load = [pool.submit(rewrite, server, stop), pool.submit(list_pods, store, stop)]
         try:
-            clients, prefixes = store.show("top --for 10s")
+            clients, prefixes = store.show("top --duration 10s")
         finally:
             stop.set()
     for client in load:

@@ -62,7 +62,7 @@ def create_keyspaces(sites: Sites, layout: Layout) -> None:
     for name, options in layout.keyspaces.items():
         if options:
             sites.synod(*(["quorum", "apply"] if name == "default" else ["keyspace", "create", name]), *options, *RISKS)
-    sites.synod("keyspace", "limit", "limited", "--writes=500", "--bytes=1GiB")
+    sites.synod("keyspace", "limit", "limited", "--writes=500", "--size-limit=1GiB")
 
 
 def read_policies(sites: Sites, names: Container[str]) -> dict[str, Any]:

@@ -139,7 +139,7 @@ class Round:
 
     def check_export(self) -> int:
         """Every acknowledged write is present or exported. Returns the number of those that are only exported, and forgets them."""
-        summary, count = self.inspect([self.sites.data_dir(node) for node in self.lost], f"--to={self.export_dir}"), 0
+        summary, count = self.inspect([self.sites.data_dir(node) for node in self.lost], f"--out={self.export_dir}"), 0
         for name in self.risky.keys() & self.clients.keys():
             client, changes = self.clients[name], summary[name]["changes"]
             lines = [json.loads(line) for line in Path(changes["file"]).read_text().splitlines()]
@@ -176,6 +176,6 @@ class Round:
         self.kubernetes.check()
         if self.risky:
             again = self.export_dir / "again"
-            self.inspect([sites.data_dir(node) / "fenced" / self.id for node in self.lost], f"--to={again}", "--keyspace=weights")
+            self.inspect([sites.data_dir(node) / "fenced" / self.id for node in self.lost], f"--out={again}", "--keyspace=weights")
             file = "weights.changes.jsonl"
             require((again / file).read_bytes() == (self.export_dir / file).read_bytes(), "the export differs after the rejoin")

@@ -151,7 +151,7 @@ def large(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
     print(old.synod("backup", "list") + f"writing took {filling:.0f} s for the base, and {putting:.0f} s for the puts", flush=True)
     writing = filling + putting
     with tempfile.TemporaryDirectory(dir=arguments.dir) as directory:
-        seconds, memory = measure(old.command("backup", "restore", "default", "--to", os.path.join(directory, "default.snap")))
+        seconds, memory = measure(old.command("backup", "restore", "default", "--out", os.path.join(directory, "default.snap")))
     held = [require(seconds <= writing / 3, f"the restore to a file took {seconds:.0f} s, {seconds / writing:.2f} of that")]
     with Nodes(arguments, server, archives=False, members=arguments.members) as new:
         seconds, more = measure(new.command("backup", "restore", "--all", "--work-dir", arguments.dir))

@@ -1,4 +1,4 @@
-//! Tests that the command line of version 0.2.0 still works, and that the help uses only valid, current names.
+//! Tests that the command lines of earlier versions still work, and that the help uses only valid, current names.
 
 use clap::error::ErrorKind;
 use clap::{Arg, CommandFactory, Parser};
@@ -57,10 +57,19 @@ fn every_command_line_of_0_2_0_still_parses() {
 
 #[test]
 fn every_subcommand_and_flag_of_0_2_0_still_exists() {
+    assert_all_exist(include_str!("../fixtures/flags-0.2.0.txt"));
+}
+
+#[test]
+fn every_subcommand_and_flag_of_0_6_0_still_exists() {
+    assert_all_exist(include_str!("../fixtures/flags-0.6.0.txt"));
+}
+
+fn assert_all_exist(fixture: &str) {
     let mut root = CommandLine::command();
     root.build();
     let (mut path, mut command) = ("synod", &root);
-    for entry in entries(include_str!("../fixtures/flags-0.2.0.txt")) {
+    for entry in entries(fixture) {
         let mut words = entry.split_whitespace();
         let Some(long) = words.next().and_then(|word| word.strip_prefix("--")) else {
             let found = words.try_fold(&root, |parent, name| parent.find_subcommand(name));
@@ -114,7 +123,7 @@ fn old_names_mean_the_same_as_new_names() {
         ),
         (
             "keyspace reads k --everywhere --write-within 1s",
-            "keyspace reads k --local --max-write-delay 1s",
+            "keyspace reads k --local-reads --max-write-delay 1s",
         ),
         (
             "quorum plan --electing node --committing region --commit-within 9ms",
@@ -125,6 +134,22 @@ fn old_names_mean_the_same_as_new_names() {
             "snapshot save f --keyspace k --endpoints a:1",
         ),
         ("manuals dir", "man-pages dir"),
+        ("demo --quorum majority", "demo --system majority"),
+        ("keyspace limit k --bytes 1GiB", "keyspace limit k --size-limit 1GiB"),
+        ("keyspace reads k --local", "keyspace reads k --local-reads"),
+        ("keyspace client-ca k --own", "keyspace client-ca k --own-ca"),
+        ("support-bundle --to f", "support-bundle --out f"),
+        ("backup restore k --to f", "backup restore k --out f"),
+        ("snapshot save --into d --keep 2", "snapshot save --out d --keep 2"),
+        (
+            "recover --inspect d --settings s --to f",
+            "recover --inspect d --settings s --out f",
+        ),
+        ("top --for 1s", "top --duration 1s"),
+        (
+            "maintenance request n1 --for 1m",
+            "maintenance request n1 --duration 1m",
+        ),
     ] {
         let parsed = |line| format!("{:?}", parse(&format!("synod {line}")).expect(line));
         assert_eq!(parsed(old), parsed(new));

@@ -16,6 +16,7 @@ mod benchmark;
 mod bootstrap;
 mod bucket_flags;
 mod certs;
+mod command_groups;
 #[cfg(test)]
 mod compatibility;
 mod completions;
@@ -35,6 +36,7 @@ mod man_pages;
 mod member;
 mod migrate;
 mod move_leader;
+mod node_names;
 mod parse;
 mod prefix_table;
 mod quorum;
@@ -57,6 +59,7 @@ use std::process::ExitCode;
 
 pub use base::format::PrintFormat;
 use clap::{Parser, Subcommand};
+use command_groups::GroupedHelp;
 
 /// A geo-distributed, strongly consistent key-value store with the etcd v3 API.
 #[derive(Debug, Parser)]
@@ -65,6 +68,7 @@ use clap::{Parser, Subcommand};
     version,
     about,
     mut_subcommands = connection_flags::accept_token_file,
+    group_subcommands(),
     after_help = "\
 Examples:
   synod dev
@@ -95,7 +99,8 @@ struct CommandLine {
 }
 
 /// The top-level commands. The doc comment on each command's arguments is its help text: the list of commands shows the
-/// first paragraph, and the command's own help shows all of it.
+/// first paragraph, and the command's own help shows all of it. Each command needs a place in
+/// [`command_groups::GROUPS`].
 #[derive(Debug, Subcommand)]
 enum Command {
     Dev(dev::Arguments),

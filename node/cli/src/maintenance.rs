@@ -15,6 +15,7 @@ use tabled::builder::Builder;
 use tabled::settings::Style;
 
 use crate::PrintFormat;
+use crate::node_names::NodeNames;
 use crate::output::{exit_code, is_json, print_json, print_result, print_step_with, set_format};
 
 /// Lists the nodes in maintenance, or requests or ends a maintenance permit
@@ -31,7 +32,7 @@ use crate::output::{exit_code, is_json, print_json, print_result, print_step_wit
     after_help = "\
 Examples:
   synod maintenance
-  synod maintenance request eu-west-1-1 --for 10m && ssh root@10.2.0.2 reboot
+  synod maintenance request eu-west-1-1 --duration 10m && ssh root@10.2.0.2 reboot
   synod maintenance end eu-west-1-1
 
 Exit codes: 0 success; 1 the request was rejected, or no node responded."
@@ -52,8 +53,8 @@ enum Command {
     #[command(alias = "ask")]
     Request {
         /// How long the permit lasts; at most 24h
-        #[arg(long = "for", value_name = "TIME", value_parser = parse_duration, default_value = "10m")]
-        time: Duration,
+        #[arg(long, alias = "for", value_parser = parse_duration, default_value = "10m")]
+        duration: Duration,
         /// Grants the permit even if a keyspace would lose its quorum
         #[arg(long, alias = "anyway")]
         force: bool,
@@ -90,7 +91,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
     let done = match &arguments.command {
         None => list(arguments),
-        Some(Command::Request { time, force, about }) => request_permit(about, *time, *force),
+        Some(Command::Request { duration, force, about }) => request_permit(about, *duration, *force),
         Some(Command::End(about)) => end_permit(about),
     };
     exit_code("maintenance", done)
@@ -99,19 +100,25 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 fn list(arguments: &Arguments) -> Result<()> {
     let page = AdminClient::anonymous(&arguments.admin).send(&calls::list_permits())?;
     let permits: Vec<PermitStatus> = serde_json::from_value(page["leaves"].clone()).context("invalid response")?;
-    print_result(format_permits(permits), page);
+    print_result(format_permits(permits, &arguments.admin), page);
     Ok(())
 }
 
-fn format_permits(permits: Vec<PermitStatus>) -> String {
+fn format_permits(permits: Vec<PermitStatus>, nodes: &Endpoints) -> String {
     if permits.is_empty() {
         return "no node is in maintenance".to_owned();
     }
+    // JSON has no table.
+    let names = if is_json() {
+        NodeNames::default()
+    } else {
+        NodeNames::fetch(nodes)
+    };
     let mut table = Builder::default();
     table.push_record(["node", "permit", "time left"]);
     for permit in permits {
         table.push_record([
-            permit.node,
+            names.by_name(&permit.node),
             permit.kind.name().to_owned(),
             format_seconds(permit.seconds_left),
         ]);

@@ -5,6 +5,7 @@ use std::path::Path;
 use clap::{Arg, Command, CommandFactory};
 
 use crate::CommandLine;
+use crate::command_groups::{GROUPS, ordered_names};
 
 /// The options that are described once, under "Common options": a group's title, a command that takes it, and its flags.
 const COMMON_OPTIONS: [(&str, &str, &str); 18] = [
@@ -45,7 +46,7 @@ const INTRODUCTION: &str = "\
 
 `synod COMMAND --help` prints the same information. Results go to standard output, and errors to standard
 error. Unless stated otherwise, the exit code is 0 for success and 2 for invalid usage. A flag
-overrides its environment variable. The names of version 0.2.0 still work as aliases. Arguments are listed in order: `<NAME>` is
+overrides its environment variable. The names of earlier versions still work as aliases. Arguments are listed in order: `<NAME>` is
 required, and `[NAME]` optional.
 
 A duration is one or more numbers with units: `1.5s`, `1h30m`, `2w`, `'10 minutes'`. The units are `ns`, `us`, `ms`, `s`,
@@ -207,15 +208,16 @@ fn format_command(name: &str, command: &Command, groups: &[OptionGroup]) -> Stri
 }
 
 fn render() -> String {
-    let commands = all_commands();
+    let mut commands = all_commands();
+    commands.sort_by_key(|(name, _)| ordered_names().position(|first| name.split(' ').nth(1) == Some(first)));
     let arguments = || commands.iter().flat_map(|(_, command)| documented_arguments(command));
     let groups = find_option_groups(&commands);
 
-    let names = commands[0].1.get_subcommands().map(Command::get_name);
-    let links = names
-        .filter(|name| *name != "help")
-        .map(|name| format!("[`{name}`](#synod-{name})"));
-    let mut page = format!("{INTRODUCTION}\nCommands: {}.\n", Vec::from_iter(links).join(", "));
+    let mut page = format!("{INTRODUCTION}\nThe commands, by task:\n\n");
+    for (heading, names) in GROUPS {
+        let links = names.iter().map(|name| format!("[`{name}`](#synod-{name})"));
+        page += &format!("- {heading}: {}\n", Vec::from_iter(links).join(", "));
+    }
     page += "\n## Common options\n\nEach command lists which of these groups it takes.\n";
     for OptionGroup { title, options } in &groups {
         page += &format!("\n### {title}\n\n{}", options.concat());

@@ -29,6 +29,7 @@ use tabled::settings::Style;
 use super::quorum::availability::Availability;
 use super::quorum::cluster_status::{ClusterStatus, Endpoints};
 use crate::advice::Advice;
+use crate::node_names::NodeNames;
 use crate::output::{exit_code, is_json, print_json};
 use crate::quorum::region_names;
 use learners::PromotionHint;
@@ -97,7 +98,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     } else {
         println!("{}", overview.summary);
         if !overview.keyspaces.is_empty() {
-            println!("{}", keyspace_table(overview.keyspaces));
+            println!("{}", keyspace_table(overview.keyspaces, &overview.names));
         }
         println!("{}", Table::new(rows).with(Style::sharp()));
         errors.iter().for_each(|error| eprintln!("synod status: {error}"));
@@ -147,6 +148,7 @@ struct Overview {
     summary: String,
     keyspaces: Vec<KeyspaceSummary>,
     members: Vec<MemberSummary>,
+    names: NodeNames,
     verdict: Result<Verdict, VerdictError>,
     promotion: Option<PromotionHint>,
 }
@@ -157,6 +159,7 @@ impl Overview {
             summary,
             keyspaces: Vec::new(),
             members: Vec::new(),
+            names: NodeNames::default(),
             verdict: Err(VerdictError::NoMember),
             promotion: None,
         }
@@ -213,6 +216,7 @@ fn overview(asked: &[(&str, Result<String, RequestError>)], timeout: Duration, r
                         .map_or(String::new(), |hint| format!("\nhint: {hint}"))
                     + &quorum_hint(&live, &now),
                 keyspaces,
+                names: NodeNames::of(live.most_current()),
                 members,
                 verdict,
                 promotion,
@@ -316,7 +320,7 @@ fn reads(live: &ClusterStatus, keyspaces: &[KeyspaceSummary]) -> String {
     keyspaces.iter().filter_map(line).collect()
 }
 
-fn keyspace_table(keyspaces: Vec<KeyspaceSummary>) -> Table {
+fn keyspace_table(keyspaces: Vec<KeyspaceSummary>, names: &NodeNames) -> Table {
     let known = |text: String| if text.is_empty() { "-".to_owned() } else { text };
     let mut table = Builder::default();
     table.push_record([
@@ -340,7 +344,7 @@ fn keyspace_table(keyspaces: Vec<KeyspaceSummary>) -> Table {
         let cells = [
             line.name,
             line.home,
-            leader,
+            names.by_name(&leader),
             region,
             writes.unwrap_or_default(),
             line.state,

@@ -20,7 +20,7 @@ use settings::keyspace::DEFAULT;
 use crate::output::{exit_code, is_json, print_result};
 use crate::prefix_table::{PrefixOptions, format_bytes, format_table, prefix_label};
 
-/// The duration of a sample without `--for`.
+/// The duration of a sample without `--duration`.
 const DEFAULT_DURATION: Duration = Duration::from_secs(3);
 
 /// Moves the cursor to the top left corner, and clears the terminal.
@@ -29,19 +29,19 @@ const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 /// Shows the requests, bytes, errors and watches of a keyspace, by client and by prefix
 ///
 /// All replicas count their traffic while the command runs. In a terminal, the tables are refreshed every three seconds
-/// until Ctrl-C. Otherwise, and with --for, the command prints one sample. It needs the same access as a snapshot of
-/// the keyspace: the role `backup`.
+/// until Ctrl-C. Otherwise, and with --duration, the command prints one sample. It needs the same access as a
+/// snapshot of the keyspace: the role `backup`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   synod top
-  synod top --keyspace orders --for 10s -o json
+  synod top --keyspace orders --duration 10s -o json
   synod top --prefix /registry/pods/ --sort requests
 
 Exit codes: 0 at least one node was sampled; 1 none was; 2 invalid usage.")]
 pub(super) struct Arguments {
     /// Takes one sample of this duration, and exits
-    #[arg(long = "for", value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, alias = "for", value_name = "DURATION", value_parser = parse_duration)]
     duration: Option<Duration>,
     /// The column by which rows are sorted
     #[arg(long, value_enum, default_value = "bytes")]

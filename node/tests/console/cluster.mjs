@@ -49,7 +49,7 @@ export class Demo {
     demo.nodes = ["us-east-1-1", "us-east-1-2", "eu-west-1-1", "eu-west-1-2", "ap-northeast-1"].map((name, index) => ({
       name, clients: base + 10 * index, http: base + 10 * index + 1, settings: `node-${index + 1}.toml`,
     }));
-    const line = ["demo", "--quorum", "majority", "--samples", "1", "--base-port", String(base), "--dir", join(demo.folder, "demo")];
+    const line = ["demo", "--system", "majority", "--samples", "1", "--base-port", String(base), "--dir", join(demo.folder, "demo")];
     demo.process = synod(demo.folder, "demo", line);
     await until("the demo cluster is up", async () => (await readFile(join(demo.folder, "demo.log"), "utf8")).includes("stays up until"));
     return demo;

@@ -180,7 +180,7 @@ async fn a_rolled_back_cluster_and_a_second_one_have_their_own_histories() {
         let window = history.timeline().await.expect("a listing").windows().pop();
         assert_eq!(window.map(|window| window.to.revision), Some(end));
     }
-    let restore = ["backup", "restore", "default", "--to", "default.snap"];
+    let restore = ["backup", "restore", "default", "--out", "default.snap"];
     let text = run_failing(&cluster, &restore).await;
     assert!(
         text.contains(&format!("has the ID {}", own.history.expect("an ID"))),

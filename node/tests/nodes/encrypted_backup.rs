@@ -219,7 +219,7 @@ async fn sigterm_removes_the_temporary_files_of_a_command() {
     );
     let work = tempfile::tempdir().expect("a directory");
     let leftover = || std::fs::read_dir(work.path()).expect("a directory").next();
-    for line in ["backup restore default --to plain.snap", "backup verify --work-dir ."] {
+    for line in ["backup restore default --out plain.snap", "backup verify --work-dir ."] {
         let mut command = tokio::process::Command::from(synod_command())
             .args(line.split(' '))
             .arg(format!("--url=file://{}", node.path("archive").display()))

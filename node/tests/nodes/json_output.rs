@@ -16,10 +16,10 @@ const CASES: &str = "\
 2 /risks            demo --rtt missing
 0 /0/status         status
 1 /0/error          status --check --endpoints CLOSED
-0 /total/requests   top --for 10ms
+0 /total/requests   top --duration 10ms
 1 /risks            top --endpoints CLOSED
-0 /file             support-bundle --to support.tar.gz
-1 /risks            support-bundle --to support.tar.gz
+0 /file             support-bundle --out support.tar.gz
+1 /risks            support-bundle --out support.tar.gz
 0 /valid            quorum check n1.toml
 1 /faults           quorum check certs/ca.pem
 2 /risks            quorum check missing
@@ -51,7 +51,7 @@ const CASES: &str = "\
 1 /risks            keyspace compare missing
 0 /step             keyspace compare default --trust n1
 1 /risks            keyspace limit missing --none
-1 /risks            keyspace client-ca missing --own
+1 /risks            keyspace client-ca missing --own-ca
 1 /risks            keyspace delete missing
 1 /risks            keyspace undelete missing
 0 /step             keyspace purge missing
@@ -77,14 +77,14 @@ const CASES: &str = "\
 1 /risks            backup list
 1 /risks            backup verify
 1 /risks            backup drill --endpoints CLOSED
-1 /risks            backup restore default --latest --to restored
+1 /risks            backup restore default --latest --out restored
 1 /risks            backup rollback missing --latest
 0 /revision         snapshot save saved --endpoints CLIENT
 0 /cluster_id_hex   snapshot status saved
 0 /revision         snapshot convert saved converted --to etcd
 1 /risks            snapshot restore missing --settings n1.toml
-2 /risks            recover --settings n1.toml --from missing --to recovered
-1 /risks            recover --settings n1.toml --from missing --to recovered --unsafe
+2 /risks            recover --settings n1.toml --from missing --out recovered
+1 /risks            recover --settings n1.toml --from missing --out recovered --unsafe
 2 /risks            bench put --endpoints CLOSED
 2 /risks            bench range --endpoints CLOSED
 2 /risks            bench txn-put --endpoints CLOSED

@@ -2,6 +2,7 @@
 
 mod cleanup;
 mod commands;
+mod dry_runs;
 mod full_follower;
 mod late_deletion;
 mod limits;

@@ -123,15 +123,15 @@ async fn check_request_and_release(cluster: &Cluster) {
     assert_eq!(run_ok(cluster, &["maintenance"]).await, "no node is in maintenance\n");
 
     for (wrong, words) in [
-        (["n9", "--for=1m"], "n9 is not a member"),
-        (["n1", "--for=2d"], "a maintenance permit lasts"),
+        (["n9", "--duration=1m"], "n9 is not a member"),
+        (["n1", "--duration=2d"], "a maintenance permit lasts"),
     ] {
         let text = run_failing(cluster, &[&["maintenance", "request"], &wrong[..]].concat()).await;
         assert!(text.contains(words), "{text}");
     }
     run_until(
         cluster,
-        &["maintenance", "request", "n3", "--for=1s"],
+        &["maintenance", "request", "n3", "--duration=1s"],
         "is in maintenance",
     )
     .await;

@@ -196,7 +196,7 @@ async fn a_partitioned_home_is_fenced_and_its_writes_are_exported() {
 
     run(
         &cluster,
-        "recover --inspect data-1 --inspect data-2 --settings n1.toml --to export",
+        "recover --inspect data-1 --inspect data-2 --settings n1.toml --out export",
     )
     .await;
     let changes =

@@ -200,7 +200,7 @@ async fn writes_after_a_placement_never_reach_the_clusters_bucket() {
     assert!(!node.has_marker("cluster", &marker).await);
     assert!(directories(&node.archives.path().join("cluster"), "copy").is_empty());
 
-    let line = format!("backup restore --all --to all --url {}", node.url("cluster"));
+    let line = format!("backup restore --all --out all --url {}", node.url("cluster"));
     let text = node.run(&line).await;
     assert!(
         text.contains(&format!("synod backup restore orders --url {own}")),
@@ -244,7 +244,7 @@ async fn an_own_url_works_without_a_url_of_the_cluster() {
         "backup",
         "restore",
         "orders",
-        "--to",
+        "--out",
         "orders.snap",
         "--url",
         &own,

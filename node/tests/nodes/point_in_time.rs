@@ -119,7 +119,7 @@ async fn a_deletion_is_undone_with_revisions_leases_and_users() {
         .await;
     let zoneless = synod(
         &node.cluster,
-        &["backup", "restore", "orders", "--at", "2026-12-26 10:15", "--to", "f"],
+        &["backup", "restore", "orders", "--at", "2026-12-26 10:15", "--out", "f"],
     )
     .await;
     assert!(zoneless.status.code() == Some(2) && String::from_utf8_lossy(&zoneless.stderr).contains("ambiguous"));
@@ -162,21 +162,21 @@ async fn a_time_after_the_archive_is_restored_only_if_the_leader_confirms_an_idl
     etcdctl(node.orders, "put order/1 paid");
     node.await_archived("orders", 2).await;
     let time = Timestamp::now();
-    let restore = format!("backup restore orders --at {time} --to idle.snap -o json");
+    let restore = format!("backup restore orders --at {time} --out idle.snap -o json");
     run_until(&node.cluster, &words(&restore), r#""revision": 2"#).await;
-    let restore_all = format!("backup restore --all --at {time} --to all");
+    let restore_all = format!("backup restore --all --at {time} --out all");
     run_until(&node.cluster, &words(&restore_all), "orders.snap, with revision 2").await;
     let rollback = format!("backup rollback orders --at {time} --dry-run");
     run_until(&node.cluster, &words(&rollback), "returns to revision 2").await;
     node.assert_refused(
-        "backup restore orders --at 2200-01-01T00:00Z --to f",
+        "backup restore orders --at 2200-01-01T00:00Z --out f",
         "after the archive",
     )
     .await;
 
     node.cluster.members[0].kill();
     let restore = format!(
-        "backup restore orders --at {} --to f --settings n1.toml",
+        "backup restore orders --at {} --out f --settings n1.toml",
         Timestamp::now()
     );
     node.assert_refused(&restore, "after the archive").await;
@@ -213,7 +213,7 @@ async fn a_lost_cluster_is_restored_from_its_archive_alone() {
     old.run("keyspace purge orders").await;
     old.create_orders().await;
     old.run("keyspace limit orders --writes 500").await;
-    old.run("keyspace reads orders --local").await;
+    old.run("keyspace reads orders --local-reads").await;
     etcdctl(old.orders, "put order/1 paid");
     etcdctl(old.cluster.members[0].clients, "put greeting hello");
     old.await_archived("orders", 2).await;
@@ -221,16 +221,16 @@ async fn a_lost_cluster_is_restored_from_its_archive_alone() {
     old.cluster.members[0].kill();
     old.assert_refused("backup list", "--url").await;
     old.assert_refused(
-        "backup restore orders --to f --settings n1.toml",
+        "backup restore orders --out f --settings n1.toml",
         "several keyspaces named orders",
     )
     .await;
-    old.run("backup restore --all --to files --settings n1.toml").await;
+    old.run("backup restore --all --out files --settings n1.toml").await;
     assert_eq!(old.json("snapshot status files/orders.snap").await["keys"], 1);
     drop(old);
 
     let new = Node::start(archive.path()).await;
-    new.assert_refused("backup restore default --to f", "several keyspaces named default")
+    new.assert_refused("backup restore default --out f", "several keyspaces named default")
         .await;
     new.run("backup restore --all --bump-revision 1000 --mark-compacted")
         .await;
@@ -263,7 +263,7 @@ async fn snapshots_are_saved_to_and_restored_from_urls() {
     node.assert_refused(&save, "already exists").await;
     for value in ["first", "second"] {
         etcdctl(port, &format!("put key {value}"));
-        node.run(&format!("snapshot save --all-keyspaces --into {url} --keep 1"))
+        node.run(&format!("snapshot save --all-keyspaces --out {url} --keep 1"))
             .await;
     }
     let kept = std::fs::read_dir(archive.path().join("saved/default")).expect("a directory");

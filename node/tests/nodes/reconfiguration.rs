@@ -106,7 +106,7 @@ async fn quorums_and_members_change_under_load_and_nothing_acknowledged_is_lost(
 
     for system in ["counts 4/2", "majority"] {
         let told = run_ok(&cluster, &["quorum", "apply", "--system", system, "--wait", "60s"]).await;
-        for step in ["is chosen in slot", "is in force since slot", "is retired"] {
+        for step in ["is chosen in slot", "is in force since slot", "the change is complete"] {
             assert!(told.contains(step), "{system}: {step} is missing in\n{told}");
         }
         writers.wait_for(&cluster, 100).await;

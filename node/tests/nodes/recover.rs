@@ -97,7 +97,7 @@ async fn recovery_from_one_disk_of_three_reports_possible_losses() {
         text(&settings),
         "--from",
         text(&data),
-        "--to",
+        "--out",
         text(&file),
     ];
     let refused = run_synod(&[&["recover"], &from[..]].concat());
@@ -159,7 +159,7 @@ async fn phase_1_quorum_of_disks_loses_nothing_and_a_viable_cluster_is_rejected(
     let directories: Vec<PathBuf> = cluster.members.iter().map(Member::data).collect();
     let settings = cluster.members[0].settings().to_owned();
     let recover = |from: &[usize], to: &Path| {
-        let mut arguments = vec!["recover", "--unsafe", "--settings", text(&settings), "--to", text(to)];
+        let mut arguments = vec!["recover", "--unsafe", "--settings", text(&settings), "--out", text(to)];
         for member in from {
             arguments.extend(["--from", text(&directories[*member])]);
         }
@@ -211,14 +211,14 @@ async fn half_of_a_majority_loses_nothing_and_a_keyspace_with_its_quorums_is_exp
     }
     let expected = write_and_kill_all(&mut cluster).await;
     let recover = "recover --unsafe --settings n1.toml --from data-3 --from data-4";
-    let report = run_ok(&cluster, &words(&format!("{recover} --to default.snap"))).await;
+    let report = run_ok(&cluster, &words(&format!("{recover} --out default.snap"))).await;
     assert!(report.contains("No acknowledged write is lost"), "{report}");
     let (_other, found) = restore_cluster(&cluster.directory.path().join("default.snap")).await;
     assert_eq!(found, expected, "{report}");
 
     let report = run_ok(
         &cluster,
-        &words(&format!("{recover} --from data-1 --keyspace orders --to orders.snap")),
+        &words(&format!("{recover} --from data-1 --keyspace orders --out orders.snap")),
     )
     .await;
     assert!(report.contains("has both of its quorums"), "{report}");
@@ -255,7 +255,7 @@ async fn recovery_uses_the_quorums_recorded_on_disk() {
             "--unsafe",
             "--settings",
             text(&settings),
-            "--to",
+            "--out",
             text(&file),
         ];
         for member in from {

@@ -195,7 +195,12 @@ async fn a_learner_that_was_down_from_its_promotion_to_its_demotion_learns_of_it
         None
     };
     cluster.until("the promotion", promote).await;
-    run_until(&cluster, &words("member demote n4 --wait 60s"), "is retired").await;
+    run_until(
+        &cluster,
+        &words("member demote n4 --wait 60s"),
+        "the change is complete",
+    )
+    .await;
 
     let marker = cluster.members[3].data().join("promotion");
     assert!(marker.exists());

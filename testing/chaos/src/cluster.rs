@@ -217,7 +217,8 @@ impl Cluster {
     /// Gives the clients' keyspace local reads and a survival goal, if the plan has them.
     pub(crate) async fn enable_features(&self) -> anyhow::Result<()> {
         if self.plan.read_everywhere {
-            self.synod_at_startup(&self.plan.reads_command(&["--local"])).await?;
+            self.synod_at_startup(&self.plan.reads_command(&["--local-reads"]))
+                .await?;
         }
         if let Some(survive) = self.plan.goal {
             let mut arguments = self.plan.goal_command(survive, RoundPlan::region(NodeId(1)));

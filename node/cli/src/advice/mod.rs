@@ -200,12 +200,12 @@ mod tests {
     #[test]
     fn remedies_come_first_and_name_their_placeholders() {
         let text = "hint: try `synod quorum apply --system 'counts 4/2'`\nsee `synod status --keyspace EU`\n\
-                    Raise it:\n  synod keyspace limit EU --bytes SIZE";
+                    Raise it:\n  synod keyspace limit EU --size-limit SIZE";
         let advice = json!(Advice::find_all(text));
         let remedy = json!({
-            "text": "Raise it: synod keyspace limit EU --bytes SIZE",
-            "command": "synod keyspace limit EU --bytes SIZE",
-            "arguments": ["keyspace", "limit", "EU", "--bytes", "SIZE"],
+            "text": "Raise it: synod keyspace limit EU --size-limit SIZE",
+            "command": "synod keyspace limit EU --size-limit SIZE",
+            "arguments": ["keyspace", "limit", "EU", "--size-limit", "SIZE"],
             "placeholders": ["SIZE"],
         });
         assert_eq!(advice[0], remedy);

@@ -44,7 +44,7 @@ Examples:
   synod backup rollback orders --revision 4711
   synod backup restore orders --at '10 minutes ago' --keyspace orders-before
   synod backup restore orders --at '2026-12-26 10:15:00Z' --keyspace orders-before
-  synod backup restore orders --revision 81422 --to orders.snap --url s3://backups/synod
+  synod backup restore orders --revision 81422 --out orders.snap --url s3://backups/synod
   synod backup restore --all --url s3://backups/synod --bucket-region eu-west-1
 
 Exit codes: 0 success; 1 the archive cannot be read, it is damaged or lacks a keyspace, or the restore was refused or failed.")]

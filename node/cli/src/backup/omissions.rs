@@ -160,7 +160,7 @@ impl<'a> Omissions<'a> {
             command = command.without(&["--cluster"]);
         }
         let command = match &self.args.to {
-            Some(dir) => command.with("--to", dir.join(format!("{destination}.snap")).display()),
+            Some(dir) => command.with("--out", dir.join(format!("{destination}.snap")).display()),
             None => command.with("--keyspace", destination),
         };
         command.with("--id", hex(id.id))

@@ -46,7 +46,7 @@ With --all and -o json, each step is one line of JSON.
 
 Examples:
   synod backup restore orders --at '10 minutes ago' --keyspace orders-before
-  synod backup restore orders --at '2026-12-26 11:15+01:00' --to orders.snap
+  synod backup restore orders --at '2026-12-26 11:15+01:00' --out orders.snap
   synod backup restore orders --revision 81422 --keyspace orders-81422 --home eu-west-1
   synod backup restore --all --url s3://backups/synod --bucket-region eu-west-1 --bump-revision 1000000000 --mark-compacted"
 )]
@@ -54,7 +54,7 @@ pub(super) struct RestoreArgs {
     /// The keyspace in the archive
     #[arg(required_unless_present = "all")]
     name: Option<String>,
-    /// Restores every keyspace of the archived cluster under its own name, into a new cluster or with --to into a
+    /// Restores every keyspace of the archived cluster under its own name, into a new cluster or with --out into a
     /// directory
     #[arg(long, conflicts_with_all = ["name", "keyspace", "revision", "slot", "id", "system"])]
     all: bool,
@@ -67,7 +67,7 @@ pub(super) struct RestoreArgs {
     #[arg(long, value_name = "NAME", conflicts_with = "to")]
     keyspace: Option<String>,
     /// Writes a backup file for `synod snapshot restore` instead; needs no cluster
-    #[arg(long, value_name = "FILE", conflicts_with_all = [
+    #[arg(long = "out", alias = "to", value_name = "FILE", conflicts_with_all = [
         "home", "regions", "all_nodes", "backup_url", "backup", "system", "accept", "bump_revision", "mark_compacted",
     ])]
     pub(super) to: Option<PathBuf>,
@@ -153,7 +153,7 @@ impl RestoreArgs {
                     live,
                     reader,
                     history,
-                    file.as_deref().context("give --keyspace or --to")?,
+                    file.as_deref().context("give --keyspace or --out")?,
                 )?;
                 let revision = restored.summary.revision;
                 RestorePoint {

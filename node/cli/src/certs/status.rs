@@ -16,6 +16,7 @@ use time::OffsetDateTime;
 use super::abbreviate;
 use super::loaded::ClusterReport;
 use crate::init::membership::DirectoryEndpoints;
+use crate::node_names::node_cell;
 use crate::output::print_result_with_advice;
 
 #[derive(Debug, clap::Args)]
@@ -48,7 +49,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<()> {
         let mut differences = Vec::new();
         match &one.loaded {
             Ok(loaded) => {
-                list_rows(&one.name, loaded)
+                list_rows(&node_cell(&one.name, *node), loaded)
                     .into_iter()
                     .for_each(|row| table.push_record(row));
                 if let Some(directory) = &directory {

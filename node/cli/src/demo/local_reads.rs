@@ -187,7 +187,7 @@ pub(super) fn report(plan: &DemoPlan, at_leader: &SystemMeasurement, everywhere:
     table.with(Style::sharp()).modify(Columns::new(1..), Alignment::right());
     format!(
         "{table}\nPredictions are in brackets. During writes, each region writes once per second at random times; that row and the last \
-         are means.\nTo enable local reads: synod keyspace reads default --local --endpoints 127.0.0.1:{}\n",
+         are means.\nTo enable local reads: synod keyspace reads default --local-reads --endpoints 127.0.0.1:{}\n",
         at_leader.leader.http
     )
 }

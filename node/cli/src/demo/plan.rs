@@ -497,7 +497,7 @@ mod tests {
                 &["--system", "counts 2/2"],
                 "quorum system \"counts 2/2\" cannot be used",
             ),
-            (&["--quorum", "most"], "quorum system \"most\""),
+            (&["--system", "most"], "quorum system \"most\""),
             (&["--rtt", &table], "cannot read the round trips"),
             (&["--base-port", &base], "cannot be used"),
             (&["--base-port", "65530"], "is out of range"),

@@ -13,13 +13,13 @@ A keyspace requires its own CA as soon as one replica has loaded NAME.pem from c
 without a valid file then accepts no client for it. Before you drop the requirement, remove the file from every node.
 
 Examples:
-  synod keyspace client-ca orders --own
+  synod keyspace client-ca orders --own-ca
   synod keyspace client-ca orders --shared")]
 pub(super) struct ClientCaArgs {
     /// The keyspace
     name: String,
     /// Requires the keyspace's own CA now, even if no node has it yet
-    #[arg(long, group = "ca")]
+    #[arg(long = "own-ca", alias = "own", group = "ca")]
     own: bool,
     /// Drops the requirement, so that the keyspace accepts the same clients as `default`
     #[arg(long, group = "ca")]

@@ -246,7 +246,7 @@ impl<'a> KeyspaceSpec<'a> {
             }
             let is_limited = created.quota_bytes > 0 || self.protection.is_some_and(Protection::limits_size);
             if !self.for_restore && created.id.is_some() && created.unserved.is_none() && !is_limited {
-                let advice = format!("synod keyspace limit {name} --bytes SIZE");
+                let advice = format!("synod keyspace limit {name} --size-limit SIZE");
                 self.print(
                     "info",
                     &format!("{name} has no size limit, so it can fill the nodes' disks: {advice}"),

@@ -253,6 +253,26 @@ impl GoalRequest<'_> {
     }
 }
 
+/// Returns the configuration that the leader is expected to derive from the keyspace's `goal` after a move to `home`.
+pub(super) fn derive_for_home(
+    nodes: &KeyspaceClient<'_>,
+    name: &str,
+    goal: &GoalStatus,
+    home: &str,
+) -> Result<Configuration> {
+    let request = GoalRequest {
+        name,
+        goal: SurvivalGoal {
+            survive: goal.survive,
+            home: Some(home.to_owned()),
+            adapt: goal.adapt,
+        },
+        accept: &[],
+        dry_run: true,
+    };
+    request.derive(&nodes.live(name)?)
+}
+
 /// M17: prints the risks of the changes of members that a keyspace has yet to make, and then makes without its goal.
 /// The end of a goal may be a repair, so a failed assessment does not prevent it.
 fn warn_of_pending_steps(nodes: &KeyspaceClient<'_>, name: &str, live: &ClusterStatus) {

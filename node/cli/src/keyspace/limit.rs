@@ -21,7 +21,7 @@ At its size limit, a keyspace raises the alarm NOSPACE, and its clients can only
 that leaves room disarms the alarm.
 
 Examples:
-  synod keyspace limit orders --bytes 2GiB
+  synod keyspace limit orders --size-limit 2GiB
   synod keyspace limit orders --writes 500
   synod keyspace limit orders --none")]
 pub(super) struct LimitArgs {
@@ -34,8 +34,8 @@ pub(super) struct LimitArgs {
     #[arg(long, group = "limit", conflicts_with = "writes")]
     none: bool,
     /// The maximum size of each replica's store, such as 2GiB or 500MB; 0 removes the size limit
-    #[arg(long, value_name = "SIZE", value_parser = parse_size, group = "limit")]
-    bytes: Option<u64>,
+    #[arg(long, alias = "bytes", value_name = "SIZE", value_parser = parse_size, group = "limit")]
+    size_limit: Option<u64>,
     #[command(flatten)]
     admin: AdminTarget,
 }
@@ -55,7 +55,7 @@ fn parse_size(text: &str) -> Result<u64, ParseUnitError> {
 
 impl LimitArgs {
     pub(super) fn run(&self) -> Result<()> {
-        if let Some(bytes) = self.bytes {
+        if let Some(bytes) = self.size_limit {
             self.limit_size(NonZeroU64::new(bytes))?;
         }
         if self.writes.is_some() || self.none {

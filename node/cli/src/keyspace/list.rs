@@ -12,6 +12,7 @@ use status::KeyspaceStatus;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
+use crate::node_names::NodeNames;
 use crate::output::{is_json, print_json};
 
 #[derive(Debug, Args)]
@@ -27,6 +28,7 @@ impl ListArgs {
             print_json(json!(all));
             return Ok(());
         }
+        let names = NodeNames::fetch(&self.admin);
         let mut table = Builder::default();
         table.push_record([
             "keyspace",
@@ -45,12 +47,12 @@ impl ListArgs {
         for shown in all {
             let judged = verdict.as_ref().and_then(|verdict| verdict.keyspace(&shown.name));
             let known = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
-            let notes = notes(&shown, judged);
+            let notes = notes(&shown, judged, &names);
             table.push_record([
                 shown.name,
                 known(Some(shown.home).filter(|home| !home.is_empty())),
                 known(shown.led_from),
-                known(shown.leader.map(|leader| leader.to_string())),
+                known(shown.leader.map(|leader| names.by_number(leader))),
                 shown.quorum_system,
                 shown.revision.to_string(),
                 notes,
@@ -62,7 +64,7 @@ impl ListArgs {
 }
 
 /// Returns the notes column: everything unusual about a keyspace.
-fn notes(shown: &KeyspaceStatus, judged: Option<&KeyspaceVerdict>) -> String {
+fn notes(shown: &KeyspaceStatus, judged: Option<&KeyspaceVerdict>, names: &NodeNames) -> String {
     if shown.deleted.is_some() {
         return "deleted".to_owned();
     }
@@ -79,7 +81,7 @@ fn notes(shown: &KeyspaceStatus, judged: Option<&KeyspaceVerdict>) -> String {
         None => "being restored or created; if that command was interrupted, run it again".to_owned(),
     });
     let goal = shown.goal.as_ref().map(|goal| {
-        let lost: Vec<String> = goal.lost.iter().map(ToString::to_string).collect();
+        let lost: Vec<String> = goal.lost.iter().map(|node| names.by_number(*node)).collect();
         let state = match (&goal.problem, goal.in_force) {
             (Some(_), _) => " (CANNOT BE MET)",
             (None, false) => " (not in force yet)",

@@ -17,16 +17,18 @@ use std::process::ExitCode;
 use std::slice;
 
 use admin_api::keyspaces::{DeletionRisk, KeyspaceRequest};
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
+use client::admin::calls;
+use serde_json::json;
 
 pub(super) use create::KeyspaceSpec;
 pub(super) use placement::{PlacementChoice, PlacementOptions, backup_text};
 
 use settings::keyspace::check_name;
 
-use crate::keyspace_client::AdminTarget;
-use crate::output::{exit_code, invalid_usage, print_step};
+use crate::keyspace_client::{AdminTarget, KeyspaceClient};
+use crate::output::{exit_code, invalid_usage, print_step, print_step_with};
 use crate::quorum::outcome;
 use client_ca::ClientCaArgs;
 use compare::CompareArgs;
@@ -54,7 +56,7 @@ Examples:
   synod keyspace move orders --home us-east-1
   synod keyspace place orders --regions us-east-1,us-east-2
   synod keyspace goal orders --survive region --adapt
-  synod keyspace delete orders
+  synod keyspace delete orders --dry-run
 
 If a keyspace has permanently lost its quorum, see `synod keyspace delete --help`.
 
@@ -101,6 +103,9 @@ struct MoveArgs {
     /// The new home region
     #[arg(long, value_name = "REGION")]
     home: String,
+    /// Checks the move and shows its effect, without making it
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     admin: AdminTarget,
 }
@@ -109,7 +114,7 @@ struct MoveArgs {
 #[command(after_help = "\
 To recover a keyspace that has permanently lost its quorum, while `default` still works:
   synod keyspace delete orders --accept-risk lost-writes
-  synod recover --unsafe --keyspace orders --settings synod.toml --from /var/lib/synod/node --to orders.snap
+  synod recover --unsafe --keyspace orders --settings synod.toml --from /var/lib/synod/node --out orders.snap
   synod keyspace purge orders
   synod snapshot restore orders.snap --keyspace orders --home us-east-1 --bump-revision 1000000000 --mark-compacted")]
 struct DeleteArgs {
@@ -118,6 +123,9 @@ struct DeleteArgs {
     /// Accepts a risk; may be repeated
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
     accept: Vec<DeletionRisk>,
+    /// Checks the deletion without making it, and fails if it would be rejected
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     admin: AdminTarget,
 }
@@ -158,6 +166,9 @@ impl MoveArgs {
     fn run(&self) -> Result<()> {
         let (name, home, nodes) = (self.name.clone(), self.home.clone(), self.admin.nodes());
         regions::warn_of_similar(&nodes, [&self.home]);
+        if self.dry_run {
+            return self.preview(&nodes);
+        }
         let has_goal = nodes.find(&name).is_some_and(|shown| shown.goal.is_some());
         let live = has_goal.then(|| nodes.live(&name).ok()).flatten();
         let goal_problem = live.and_then(|live| live.most_current().goal.clone()?.problem);
@@ -175,17 +186,70 @@ impl MoveArgs {
         outcome::print_keyspaces(&nodes.admin, slice::from_ref(&self.name));
         Ok(())
     }
+
+    /// Lets a node check the move, and prints the home region and the quorum system that it would leave.
+    fn preview(&self, nodes: &KeyspaceClient<'_>) -> Result<()> {
+        let (name, home) = (&self.name, &self.home);
+        nodes.send(&KeyspaceRequest::CheckMove {
+            name: name.clone(),
+            home: home.clone(),
+        })?;
+        let shown = nodes
+            .client()
+            .send(&calls::list_keyspaces())?
+            .into_iter()
+            .find(|shown| shown.name == *name);
+        let shown = shown.with_context(|| format!("{name} was purged meanwhile"))?;
+
+        let mut system = shown.quorum_system.clone();
+        if let Some(goal) = &shown.goal {
+            // As in a real move, a goal that cannot be met does not prevent it.
+            match goal::derive_for_home(nodes, name, goal, home) {
+                Ok(derived) => system = derived.spec().to_string(),
+                Err(error) => print_step(
+                    "warning",
+                    &format!("WARNING: cannot derive the quorum system from the goal: {error:#}"),
+                ),
+            }
+        }
+
+        let change = match shown.home.as_str() {
+            "" => format!("would get the home region {home}"),
+            present if present == home => format!("would stay in {home}"),
+            present => format!("would move from {present} to {home}"),
+        };
+        let fields = json!({ "dry_run": true, "home": home, "quorum_system": system });
+        print_step_with(
+            "done",
+            &format!("{name} {change}, with the quorum system {system}"),
+            fields,
+        );
+        Ok(())
+    }
 }
 
 impl DeleteArgs {
     fn run(&self) -> Result<()> {
-        let name = &self.name;
-        let warning = self.admin.nodes().delete(name, &self.accept)?;
-        let text = format!(
-            "{name} is deleted; for one day, `synod keyspace undelete {name}` restores it\n\
-             its data takes disk space until then; `synod keyspace purge {name}` erases it now"
-        );
-        print_step("done", &text);
+        let (name, nodes) = (&self.name, self.admin.nodes());
+        let warning = if self.dry_run {
+            let (name, accept) = (name.clone(), self.accept.clone());
+            nodes.send(&KeyspaceRequest::CheckDelete { name, accept })?
+        } else {
+            nodes.delete(name, &self.accept)?
+        };
+
+        if self.dry_run {
+            let text = format!(
+                "{name} would be deleted: it would reject all clients, and its data would be erased after a day"
+            );
+            print_step_with("done", &text, json!({ "dry_run": true }));
+        } else {
+            let text = format!(
+                "{name} is deleted; for one day, `synod keyspace undelete {name}` restores it\n\
+                 its data takes disk space until then; `synod keyspace purge {name}` erases it now"
+            );
+            print_step("done", &text);
+        }
         if let Some(warning) = warning {
             print_step("warning", &format!("WARNING: {warning}"));
         }

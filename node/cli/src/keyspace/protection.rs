@@ -193,7 +193,7 @@ impl Protection {
         {
             let (present, advice) = (
                 ByteSize(present),
-                format!("synod keyspace limit {name} --bytes {wanted}"),
+                format!("synod keyspace limit {name} --size-limit {wanted}"),
             );
             let text = format!("WARNING: {name} keeps its size limit of {present}. To change it: {advice}");
             print_step("warning", &text);

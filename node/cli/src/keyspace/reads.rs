@@ -20,19 +20,19 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Without --local or --at-leader, the command compares both read modes and changes nothing. Reads are linearizable in \
-both modes.
+Without --local-reads or --at-leader, the command compares both read modes and changes nothing. Reads are \
+linearizable in both modes.
 
 Examples:
   synod keyspace reads default
-  synod keyspace reads flags --local
-  synod keyspace reads services --local --max-write-delay 1s --dry-run
+  synod keyspace reads flags --local-reads
+  synod keyspace reads services --local-reads --max-write-delay 1s --dry-run
   synod keyspace reads flags --at-leader")]
 pub(super) struct ReadsArgs {
     /// The keyspace; may be `default`
     name: String,
     /// Lets every node serve reads locally; each write then waits about one round trip to the farthest node
-    #[arg(long = "local", alias = "everywhere")]
+    #[arg(long = "local-reads", aliases = ["local", "everywhere"])]
     everywhere: bool,
     /// Lets every node confirm reads with the leader, which is the default for a new keyspace
     #[arg(long, conflicts_with = "everywhere")]

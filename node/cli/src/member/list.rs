@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
+use crate::node_names::node_cell;
 use crate::output::{is_json, print_json};
 use crate::quorum::cluster_status::ClusterStatus;
 
@@ -28,19 +29,10 @@ pub(super) fn run(list: &ListArgs) -> Result<()> {
         print_json(json!({ "epoch": live.newest().epoch(), "members": members.collect::<Vec<Value>>() }));
     } else {
         let mut table = Builder::default();
-        table.push_record([
-            "node",
-            "name",
-            "region",
-            "role",
-            "incarnation",
-            "peer address",
-            "chosen",
-        ]);
+        table.push_record(["node", "region", "role", "incarnation", "peer address", "chosen"]);
         for member in live.newest().members() {
             table.push_record([
-                member.node.to_string(),
-                member.name.clone(),
+                node_cell(&member.name, member.node),
                 member.region.clone(),
                 member.role.to_string(),
                 member.incarnation.to_string(),

@@ -16,6 +16,7 @@ use tabled::settings::Style;
 use transport::{NodeCertificate, pem};
 
 use super::editor::MemberEditor;
+use crate::node_names::NodeNames;
 use crate::output::{is_json, print_json, print_result};
 
 #[derive(Debug, Args)]
@@ -104,10 +105,15 @@ pub(super) fn list(args: &RevokedArgs) -> Result<()> {
     } else if revoked.is_empty() {
         println!("no certificate is revoked");
     } else {
+        let names = NodeNames::fetch(&args.admin);
         let mut table = Builder::default();
         table.push_record(["node", "revoked", "at"]);
         for entry in &revoked {
-            table.push_record([entry.node.to_string(), describe(entry), format_time(entry.revoked_at)]);
+            table.push_record([
+                names.by_number(entry.node),
+                describe(entry),
+                format_time(entry.revoked_at),
+            ]);
         }
         println!("{}", table.build().with(Style::sharp()));
     }

@@ -299,7 +299,7 @@ pub(super) fn hypothetical_members(regions: &[String], nodes: &[usize]) -> Resul
 
 fn members_in_file(path: &Path) -> Result<Vec<Member>> {
     let name = path.display().to_string();
-    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
+    let text = base::text::read(path).map_err(|reason| anyhow!("{name} {reason}"))?;
     let (mut values, faults) = document::parse(&name, &text);
     // The file's quorum system is irrelevant to the plan.
     values.remove("system");
@@ -492,7 +492,7 @@ mod tests {
         for part in [
             "ap-northeast-1 152.6 ms 14.3 ms",
             "writes at 3/s",
-            "synod keyspace reads default --local --max-write-delay 1000ms",
+            "synod keyspace reads default --local-reads --max-write-delay 1000ms",
         ] {
             assert!(squeezed.contains(part), "{part} is missing in\n{text}");
         }
@@ -538,7 +538,7 @@ mod tests {
                 &["--regions", three, "--system", "2 of (any@eu-west-1, any@eu)"],
                 "    2 of (any@eu-west-1, any@eu)\n                         ^^^^^^",
             ),
-            (&["/no/such/file.toml"], "cannot read /no/such/file.toml"),
+            (&["/no/such/file.toml"], "/no/such/file.toml cannot be read"),
         ] {
             let message = planned(line).err().unwrap_or_else(|| panic!("{line:?} is possible"));
             assert!(format!("{message:#}").contains(reason), "{line:?}: {message:#}");

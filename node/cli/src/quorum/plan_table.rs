@@ -279,7 +279,7 @@ pub(super) fn commands(input: &PlanInput, request: &PlanRequest, plan: &Plan) ->
         let name = keyspace.map_or(DEFAULT, String::as_str);
         let within = (within > 0).then(|| format!(" --max-write-delay {within}ms"));
         commands.push(format!(
-            "synod keyspace reads {name} --local{}",
+            "synod keyspace reads {name} --local-reads{}",
             within.unwrap_or_default()
         ));
     }

@@ -15,6 +15,7 @@ use super::cluster_status::ClusterStatus;
 use super::comparison::{format_millis, predictions_json};
 use super::estimate::predict;
 use super::{describe, export};
+use crate::node_names::node_cell;
 use crate::output::{fail, is_json, print_json, print_result};
 
 #[derive(Debug, Args)]
@@ -71,10 +72,10 @@ fn write(live: &ClusterStatus, out: &mut String) -> std::fmt::Result {
     writeln!(out, "{}", now.summary())?;
     writeln!(out, "epoch {}: {}", newest.epoch(), activation_status(live))?;
     let mut members = Builder::default();
-    members.push_record(["member", "region", "zone", "role", "incarnation", "peer address"]);
+    members.push_record(["node", "region", "zone", "role", "incarnation", "peer address"]);
     for member in newest.members() {
         members.push_record([
-            format!("{} ({})", member.name, member.node),
+            node_cell(&member.name, member.node),
             member.region.clone(),
             member.zone.clone(),
             member.role.to_string(),

@@ -359,7 +359,8 @@ impl Reconfiguration<'_> {
         }
         if epoch > 1 && reporter.retired.replace(epoch) != Some(epoch) {
             let facts = json!({ "epoch": epoch - 1 });
-            reporter.step("retired", facts, &format!("epoch {} is retired", epoch - 1));
+            let text = format!("the change is complete: only the new configuration (epoch {epoch}) is in use");
+            reporter.step("retired", facts, &text);
         }
         true
     }

@@ -26,7 +26,7 @@ pub(super) fn run(mut client: AdminClient, request: &DeleteFencedRequest) -> Res
             .filter(|member| member.data.may_have_lost_writes);
         let directories = BTreeSet::from_iter(lossy.flat_map(|member| &member.data.directories));
         let exports = String::from_iter(directories.iter().map(|name| {
-            format!("\n  synod recover --inspect DATA_DIR/fenced/{name} --settings FILE --to lost-writes-{name}")
+            format!("\n  synod recover --inspect DATA_DIR/fenced/{name} --settings FILE --out lost-writes-{name}")
         }));
         format!(
             "Nothing was deleted. This data may have acknowledged writes that the cluster lacks. Export each \

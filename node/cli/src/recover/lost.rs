@@ -9,6 +9,7 @@ use settings::keyspace::DEFAULT;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
+use crate::node_names::NodeNames;
 use crate::output::{fail, print_result_with_advice};
 use crate::quorum::cluster_status::Endpoints;
 use crate::quorum::outcome::Outcomes;
@@ -19,7 +20,7 @@ pub(super) fn run(mut client: AdminClient, nodes: &Endpoints, request: &RecoverR
         Err(error) => return fail("recover", error),
     };
     let lines = [
-        vec![table(&response), String::new()],
+        vec![table(&response, &NodeNames::fetch(nodes)), String::new()],
         consequences(&response),
         predicted_risks(request, &response),
         next_steps(request, &response),
@@ -53,14 +54,14 @@ pub(super) fn run(mut client: AdminClient, nodes: &Endpoints, request: &RecoverR
     code
 }
 
-fn table(response: &RecoverResponse) -> String {
+fn table(response: &RecoverResponse, names: &NodeNames) -> String {
     let mut table = Builder::default();
     table.push_record(["KEYSPACE", "VERDICT", "VOTERS", "TOLERATED FAILURES"]);
     for keyspace in &response.keyspaces {
         table.push_record([
             format!("{}{}", keyspace.name, if keyspace.deleted { " (deleted)" } else { "" }),
             keyspace.verdict.to_string(),
-            keyspace.voters.join(", "),
+            Vec::from_iter(keyspace.voters.iter().map(|name| names.by_name(name))).join(", "),
             keyspace
                 .tolerated_failures
                 .map_or(String::new(), |count| count.to_string()),

@@ -34,7 +34,7 @@ Examples:
   synod recover --rejoin dc2 --yes      # when its nodes run again
 
   # on a node that has returned: export the writes that the cluster lacks
-  synod recover --inspect /var/lib/synod/node --settings synod.toml --to lost-writes
+  synod recover --inspect /var/lib/synod/node --settings synod.toml --out lost-writes
   synod recover --delete-fenced dc2     # afterwards; lists that data, and deletes it with --yes
 
 Nodes that are only partitioned may still commit. Stop them, or cut off their clients, and never recover both sides. \
@@ -42,13 +42,13 @@ Nodes that are only partitioned may still commit. Stop them, or cut off their cl
 
 If no node can run, --from reads the remaining disks without changing them, and writes a snapshot for a new cluster, \
 with a report of certain, guessed and lost writes. Stop every node first, for good:
-  synod recover --unsafe --settings node-1.toml --from /var/lib/synod/node --to rescued.snap
+  synod recover --unsafe --settings node-1.toml --from /var/lib/synod/node --out rescued.snap
   less rescued.snap.report
   synod snapshot restore rescued.snap --settings new-1.toml --data-dir /var/lib/synod-new
 
 If one keyspace has lost its directories on nodes that still run, delete it, so that they close the remaining ones:
   synod keyspace delete orders --accept-risk lost-writes
-  synod recover --unsafe --keyspace orders --settings node-1.toml --from /var/lib/synod/node --to orders.snap &&
+  synod recover --unsafe --keyspace orders --settings node-1.toml --from /var/lib/synod/node --out orders.snap &&
     synod keyspace purge orders
   synod snapshot restore orders.snap --keyspace orders --home us-east-1 --bump-revision 1000000000 --mark-compacted
 
@@ -95,7 +95,7 @@ pub(super) struct Arguments {
     #[arg(default_value_if("inspect", ArgPredicate::IsPresent, None))]
     keyspace: Option<String>,
     /// The snapshot that --from writes, or the directory that --inspect writes; must not exist
-    #[arg(long, value_name = "PATH")]
+    #[arg(long = "out", alias = "to", value_name = "PATH")]
     to: Option<PathBuf>,
     /// With --from: the report to write; must not exist [default: the snapshot's name with .report]
     #[arg(long, value_name = "FILE", conflicts_with = "inspect")]

@@ -40,7 +40,7 @@ impl RestorePolicy {
         if is_unknown && !own_client_ca && !shared_ca {
             eprintln!(
                 "warning: the saved keyspace is not served, so it is unknown whether it has required its own client CA \
-                 since the backup. If it has: synod keyspace client-ca {name} --own"
+                 since the backup. If it has: synod keyspace client-ca {name} --own-ca"
             );
         }
         let present = all

@@ -75,7 +75,7 @@ impl LocalCopy {
 /// Saves a backup as the object at `url`, which must not exist.
 pub(super) fn save(url: &BucketUrl, flags: &BucketFlags, fetch: &FetchBackup<'_>) -> Result<BackupSummary> {
     let object = url.split_object();
-    let (directory, name) = object.with_context(|| format!("{url} names no object: add a name, or use --into"))?;
+    let (directory, name) = object.with_context(|| format!("{url} names no object: add a name, or use --out"))?;
     let reader = flags.open(&directory)?;
     if reader.block_on(reader.bucket().size(&name))?.is_some() {
         bail!("{url} already exists: choose another name");

@@ -88,6 +88,6 @@ fn report_omitted_settings(saved: &OmittedSettings, target: &KeyspaceStatus) {
         warn("write limit", format!("limit {name} --writes {writes}"));
     }
     if saved.local_reads && !target.read_everywhere {
-        warn("read mode", format!("reads {name} --local"));
+        warn("read mode", format!("reads {name} --local-reads"));
     }
 }

@@ -33,8 +33,8 @@ use crate::restore::RevisionBump;
 #[command(after_help = "\
 Examples:
   synod snapshot save monday.snap --endpoints 10.1.0.1:2379,10.2.0.1:2379
-  synod snapshot save --into /backups --keep 14 && synod snapshot status /backups
-  synod snapshot save --all-keyspaces --require-all --into /backups --keep 14 --endpoints 127.0.0.1:7480
+  synod snapshot save --out /backups --keep 14 && synod snapshot status /backups
+  synod snapshot save --all-keyspaces --require-all --out /backups --keep 14 --endpoints 127.0.0.1:7480
   ETCDCTL_USER=backup:secret synod snapshot save monday.snap
   synod snapshot save s3://backups/monday.snap
   synod snapshot save monday.snap --recipients-file backup.pub

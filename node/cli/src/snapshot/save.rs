@@ -40,7 +40,7 @@ pub(super) struct SaveArgs {
     #[arg(required_unless_present = "into", conflicts_with = "all_keyspaces")]
     file: Option<PathBuf>,
     /// Writes the backup into this directory, with a timestamped name such as backup-20261121T231500Z.snap
-    #[arg(long, value_name = "DIR", conflicts_with = "file")]
+    #[arg(long = "out", alias = "into", value_name = "DIR", conflicts_with = "file")]
     into: Option<PathBuf>,
     /// Keeps only this many of the newest backups in the directory; older ones are removed once the new one is complete
     #[arg(long, value_name = "NUMBER", requires = "into", value_parser = clap::value_parser!(u32).range(1..))]
@@ -93,7 +93,7 @@ impl SaveArgs {
                 Some(url) => bucket::save(&url, &self.bucket, &fetch)?,
                 None => fetch(file)?,
             },
-            (None, None) => bail!("give a file, or a directory with --into"),
+            (None, None) => bail!("give a file, or a directory with --out"),
         };
         print_summary(&facts);
         Ok(())

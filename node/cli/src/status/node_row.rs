@@ -6,6 +6,7 @@ use serde::Serialize;
 use status::{Abstention, MemoryStatus, NodeStatus, Role};
 use tabled::Tabled;
 
+use crate::node_names::{NodeNames, node_cell};
 use crate::quorum::availability::Availability;
 use crate::quorum::cluster_status::ClusterStatus;
 
@@ -49,14 +50,10 @@ impl NodeRow {
     }
 
     pub(super) fn from_status(endpoint: &str, status: &NodeStatus) -> NodeRow {
-        let leader = status.leader.map_or_else(
-            || "none".to_owned(),
-            |leader| {
-                status
-                    .member(leader)
-                    .map_or_else(|| leader.to_string(), |member| member.name.clone())
-            },
-        );
+        let names = NodeNames::of(status);
+        let leader = status
+            .leader
+            .map_or_else(|| "none".to_owned(), |leader| names.by_number(leader));
         let health = match status.errors().first() {
             Some(error) => error.trim_start_matches("etcdserver: ").to_owned(),
             None if !status.recovered => "starting".to_owned(),
@@ -87,7 +84,7 @@ impl NodeRow {
         NodeRow {
             id: Some(status.node),
             endpoint: endpoint.to_owned(),
-            node: format!("{} ({})", status.name, status.node),
+            node: node_cell(&status.name, status.node),
             region: status.region.clone(),
             role: role(status).to_owned(),
             leader,
@@ -160,7 +157,7 @@ pub(super) fn complete(rows: &mut Vec<NodeRow>, live: &ClusterStatus, now: &Avai
 
         let row = &mut rows[index];
         row.id = Some(member.node);
-        row.node = format!("{} ({})", member.name, member.node);
+        row.node = node_cell(&member.name, member.node);
         row.region.clone_from(&member.region);
         if row.health == UNREACHABLE {
             row.health = health;
@@ -244,7 +241,7 @@ mod tests {
         let row = NodeRow::new("e", &Ok(serde_json::to_string(&status).expect("valid JSON")));
         assert_eq!(
             (row.node.as_str(), row.leader.as_str(), row.lag.as_str()),
-            ("b (2)", "1", "2")
+            ("b (2)", "- (1)", "2")
         );
         assert_eq!(row.health, "no quorum");
         let mut learner = status;

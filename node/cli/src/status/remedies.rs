@@ -31,8 +31,8 @@ fn for_closed(keyspace: &KeyspaceVerdict) -> Option<String> {
     };
     Some(match keyspace.reason? {
         Reason::NoSpace if keyspace.cause.as_deref() != Some(DISKS_FULL) => format!(
-            "If {name} has reached its size limit, raise that: synod keyspace limit {name} --bytes SIZE. Otherwise \
-             delete keys, compact, defragment, and run `etcdctl alarm disarm`"
+            "If {name} has reached its size limit, raise that: synod keyspace limit {name} --size-limit SIZE. \
+             Otherwise delete keys, compact, defragment, and run `etcdctl alarm disarm`"
         ),
         Reason::Corrupt => format!(
             "Check the replicas of {name}: synod keyspace compare {name}. If they are equal, and no migration has \
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn a_closed_keyspace_gets_the_command_for_its_reason() {
         for (reason, expected) in [
-            ("no_space", "synod keyspace limit a --bytes SIZE"),
+            ("no_space", "synod keyspace limit a --size-limit SIZE"),
             ("corrupt", "synod keyspace compare a"),
             ("client_ca_missing", "synod keyspace client-ca a --shared"),
             ("restoring", "synod keyspace delete a"),

@@ -32,14 +32,14 @@ const ROOT: &str = "synod-support";
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  synod support-bundle --to support.tar.gz
-  synod support-bundle --to support.tar.gz --endpoints 10.1.0.1:7480 --token-file viewer.token
+  synod support-bundle --out support.tar.gz
+  synod support-bundle --out support.tar.gz --endpoints 10.1.0.1:7480 --token-file viewer.token
 
 Exit codes: 0 the archive was written, even if it is incomplete; 1 no node responded, or the file cannot be written; 2 \
 invalid usage.")]
 pub(super) struct Arguments {
     /// The archive to create, a .tar.gz file
-    #[arg(long, value_name = "FILE")]
+    #[arg(long = "out", alias = "to", value_name = "FILE")]
     to: PathBuf,
     #[command(flatten)]
     admin: AdminTarget,

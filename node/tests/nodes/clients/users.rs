@@ -94,7 +94,7 @@ async fn commands_log_in_as_etcdctl_does() {
     for (user, line) in [
         (None, "snapshot save a.snap --user root:pw"),
         (None, "snapshot save b.snap --user root --password pw"),
-        (Some("root:pw"), "snapshot save --into ."),
+        (Some("root:pw"), "snapshot save --out ."),
         (None, &format!("{bench} --user ann:pw")),
         (Some("root:pw"), &format!("{bench} --target-leader")),
     ] {

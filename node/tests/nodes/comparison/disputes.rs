@@ -133,5 +133,5 @@ async fn a_dispute_pauses_the_archive_until_a_decision_that_needs_no_quorum() {
     cluster
         .await_status(cluster.leader().await, "a new base", has_new_base)
         .await;
-    run_ok(&cluster, &words("backup restore default --latest --to latest.snap")).await;
+    run_ok(&cluster, &words("backup restore default --latest --out latest.snap")).await;
 }

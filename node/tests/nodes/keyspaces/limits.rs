@@ -112,7 +112,7 @@ async fn a_size_limit_stops_one_keyspace_and_its_restored_copy_until_it_is_remov
     cluster.bootstrap().await;
     let created = run_ok(&cluster, &words("keyspace create orders --home region-1")).await;
     assert!(created.contains("no size limit"), "{created}");
-    run_ok(&cluster, &words("keyspace limit orders --bytes 2MiB --writes 500")).await;
+    run_ok(&cluster, &words("keyspace limit orders --size-limit 2MiB --writes 500")).await;
     run_ok(&cluster, &words("keyspace limit orders --none")).await;
     let is_full = |status: Status| status.message().contains("database space exceeded");
     let fill = async || {
@@ -134,10 +134,10 @@ async fn a_size_limit_stops_one_keyspace_and_its_restored_copy_until_it_is_remov
 
     // Neither the saved limit nor that of `default` keeps a backup from being restored.
     for line in [
-        "keyspace limit orders --bytes 1KiB",
-        "keyspace limit default --bytes 1",
+        "keyspace limit orders --size-limit 1KiB",
+        "keyspace limit default --size-limit 1",
         "snapshot save orders.snap --keyspace orders",
-        "keyspace limit orders --bytes 0",
+        "keyspace limit orders --size-limit 0",
         "snapshot restore orders.snap --keyspace copy",
     ] {
         run_ok(&cluster, &words(line)).await;
@@ -155,7 +155,7 @@ async fn a_size_limit_stops_one_keyspace_and_its_restored_copy_until_it_is_remov
         auth.role_add(AuthRoleAddRequest { name }).await.is_err_and(is_full),
         "roles count too"
     );
-    run_ok(&cluster, &words("keyspace limit default --bytes 0")).await;
+    run_ok(&cluster, &words("keyspace limit default --size-limit 0")).await;
     get_with_retry(&cluster, cluster.members[0].clients, "k").await;
     let is_removed = async || {
         keyspace_status(&cluster, "default")

@@ -123,7 +123,7 @@ async fn upgrade(cluster: &mut Cluster, counters: &mut [CheckedCounter]) {
     for index in 0..cluster.members.len() {
         if index == READER {
             let create = ["keyspace", "create", "flags", "--home", "region-1", "--local-reads"];
-            for command in [&create[..], &["keyspace", "reads", "default", "--local"]] {
+            for command in [&create[..], &["keyspace", "reads", "default", "--local-reads"]] {
                 let told = run_failing(cluster, command).await;
                 assert!(told.contains("n3 speaks wire version 9"), "{told}");
             }
@@ -142,7 +142,7 @@ async fn upgrade(cluster: &mut Cluster, counters: &mut [CheckedCounter]) {
 
 async fn enable_local_reads(cluster: &Cluster) {
     let accepted = async || {
-        let asked = synod(cluster, &["keyspace", "reads", "default", "--local"]).await;
+        let asked = synod(cluster, &["keyspace", "reads", "default", "--local-reads"]).await;
         let told = String::from_utf8_lossy(&[asked.stdout, asked.stderr].concat()).into_owned();
         if asked.status.success() {
             Ok(told)
@@ -168,7 +168,7 @@ async fn enable_local_reads(cluster: &Cluster) {
     assert!(told.contains("writes would time out"), "{told}");
     let told = run_ok(cluster, &[&create[..], &["200ms"]].concat()).await;
     assert!(told.contains("orders is read at every node"), "{told}");
-    let told = run_failing(cluster, &["keyspace", "reads", "odrers", "--local"]).await;
+    let told = run_failing(cluster, &["keyspace", "reads", "odrers", "--local-reads"]).await;
     assert!(told.contains("there is no keyspace \"odrers\""), "{told}");
 }
 
@@ -244,7 +244,7 @@ async fn a_node_with_a_wrong_clock_asks_the_leader_after_a_restart_and_a_leader_
     cluster.members[READER].arguments.extend(slow.map(str::to_owned));
     cluster.bootstrap().await;
     move_leader(&cluster, 1).await;
-    run_ok(&cluster, &["keyspace", "reads", "default", "--local"]).await;
+    run_ok(&cluster, &["keyspace", "reads", "default", "--local-reads"]).await;
     let finding = cluster.members[READER].data().join("CLOCK");
     retry_until_ok(&cluster, async || Ok(std::fs::metadata(&finding).map(drop)?)).await;
 

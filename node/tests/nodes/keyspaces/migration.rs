@@ -140,7 +140,7 @@ async fn assert_following(cluster: &Cluster, etcd: &EtcdProcess, port: u16) {
     assert!(metrics.contains(&series), "{metrics}");
     refused(cluster, "snapshot save o.snap --keyspace orders", "save the old etcd").await;
     assert!(
-        !run_ok(cluster, &words("snapshot save --all-keyspaces --into ."))
+        !run_ok(cluster, &words("snapshot save --all-keyspaces --out ."))
             .await
             .contains("orders")
     );

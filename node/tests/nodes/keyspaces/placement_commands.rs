@@ -109,6 +109,11 @@ async fn commands_at_a_node_outside_the_regions_work_or_name_the_next_step() {
     .await;
     write_key(&cluster, "orders").await;
 
+    // A node without a replica forwards dry runs too.
+    run(&cluster, &format!("keyspace delete orders --dry-run {outside}")).await;
+    let moving = format!("keyspace move orders --home us --dry-run {outside}");
+    refused(&cluster, &moving, "is not placed in").await;
+
     let output = run_until(&cluster, &words("status"), "orders: placed in eu (n1, n2)").await;
     assert!(!output.contains("NOT SERVED"), "{output}");
     let output = run(&cluster, "status --keyspace orders").await;
@@ -118,7 +123,7 @@ async fn commands_at_a_node_outside_the_regions_work_or_name_the_next_step() {
     refused(&cluster, &change, "with a replica").await;
 
     std::fs::create_dir(cluster.directory.path().join("saved")).expect("a directory");
-    let save = "snapshot save --all-keyspaces --into saved";
+    let save = "snapshot save --all-keyspaces --out saved";
     let output = synod(&cluster, &words(&format!("{save} {outside}"))).await;
     let warning = String::from_utf8_lossy(&output.stderr);
     assert!(
@@ -128,7 +133,7 @@ async fn commands_at_a_node_outside_the_regions_work_or_name_the_next_step() {
     assert!(!cluster.directory.path().join("saved/orders").exists());
     let require_all = |dir: &str, endpoints: &str| {
         std::fs::create_dir(cluster.directory.path().join(dir)).expect("a directory");
-        format!("snapshot save --all-keyspaces --require-all --into {dir} {endpoints}")
+        format!("snapshot save --all-keyspaces --require-all --out {dir} {endpoints}")
     };
     refused(&cluster, &require_all("partial", &outside), "not saved: orders").await;
     run(&cluster, "snapshot status partial/default").await;
@@ -174,7 +179,7 @@ async fn saving_all_keyspaces_fails_only_if_a_stopped_endpoint_may_have_a_skippe
         let dir = format!("saved-{stopped}");
         std::fs::create_dir(cluster.directory.path().join(&dir)).expect("a directory");
         let save = format!(
-            "snapshot save --all-keyspaces --into {dir} {}",
+            "snapshot save --all-keyspaces --out {dir} {}",
             at(&cluster, &[0, stopped])
         );
         let output = synod(&cluster, &words(&save)).await;
@@ -205,7 +210,7 @@ async fn a_restore_names_the_saved_settings_that_the_keyspace_lacks() {
     for command in [
         "place copy --regions eu",
         "limit copy --writes 500",
-        "reads copy --local",
+        "reads copy --local-reads",
     ] {
         assert!(output.status.success() && text.contains(command), "{text}");
     }

@@ -22,7 +22,7 @@ async fn with_orders(options: &[&str]) -> (Cluster, Vec<u16>) {
 
 /// Returns the `synod recover` command that reads a node's data of `orders`.
 fn recover<'a>(settings: &'a str, data: &'a str) -> Vec<&'a str> {
-    let command = "recover --unsafe --keyspace orders --to orders.snap".split(' ');
+    let command = "recover --unsafe --keyspace orders --out orders.snap".split(' ');
     command.chain(["--settings", settings, "--from", data]).collect()
 }
 
@@ -59,7 +59,7 @@ async fn a_keyspace_without_its_home_blocks_nothing_and_its_home_cannot_continue
         assert!(told.contains(way_out), "{told}");
     }
     assert!(!removed.contains("may be switched off"), "{removed}");
-    assert_eq!(removed.matches("is retired").count(), 1, "{removed}");
+    assert_eq!(removed.matches("the change is complete").count(), 1, "{removed}");
 
     // No `--accept-risk` is needed: the risk of losing writes with one region was accepted along with the quorum
     // system.

@@ -217,7 +217,7 @@ async fn clients_see_nothing_of_a_restore_until_all_is_there() {
     assert_closed(&cluster).await;
     let raised = "snapshot restore a.snap --bump-revision 1000 --mark-compacted -o json --keyspace";
     refused(&cluster, &format!("{raised} orders"), "another file").await;
-    let some = refused(&cluster, "snapshot save --all-keyspaces --into .", "not saved: orders").await;
+    let some = refused(&cluster, "snapshot save --all-keyspaces --out .", "not saved: orders").await;
     assert!(output_text(&some).contains(&format!("default: revision {last}")));
 
     let again = words("snapshot restore a.snap --keyspace orders");
@@ -308,7 +308,7 @@ async fn an_administrator_saves_all_keyspaces_and_restores_backups_of_every_orig
     let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../storage/etcd/tests/golden/etcd-3.5.db");
     std::fs::copy(golden, directory.join("etcd.db")).expect("copied");
     refused(&cluster, "snapshot restore etcd.db --keyspace default", "admin token").await;
-    refused(&cluster, "snapshot save --all-keyspaces --into .", "admin token").await;
+    refused(&cluster, "snapshot save --all-keyspaces --out .", "admin token").await;
     let origins = [
         restore("b2ec926/s.snap", "default").await,
         restore("etcd.db", "moved").await,
@@ -332,7 +332,7 @@ async fn an_administrator_saves_all_keyspaces_and_restores_backups_of_every_orig
     let brief = run("snapshot save brief.snap --keyspace locked").await;
     enable_auth(locked).await;
 
-    let saved = run("snapshot save --all-keyspaces --into . --keep 1").await;
+    let saved = run("snapshot save --all-keyspaces --out . --keep 1").await;
     let names = [0, 1, 2].map(|index| saved[index]["keyspace"].as_str());
     assert_eq!(names, ["default", "locked", "moved"].map(Some));
     for (origin, saved) in origins.iter().zip([&saved[0], &saved[2]]) {

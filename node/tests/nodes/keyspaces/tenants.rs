@@ -212,7 +212,7 @@ async fn a_restored_copy_requires_its_own_ca_unless_the_restore_waives_it() {
     for line in [
         "keyspace create bills --home region-1",
         "snapshot save early.snap --keyspace bills",
-        "keyspace client-ca bills --own",
+        "keyspace client-ca bills --own-ca",
         "snapshot save late.snap --keyspace bills",
         "snapshot restore early.snap --keyspace early",
         "keyspace client-ca bills --shared",
@@ -248,7 +248,10 @@ async fn the_requirement_is_replicated_once_the_last_node_is_upgraded() {
     fixture.cluster.bootstrap().await;
     run_ok(&fixture.cluster, &words("keyspace create orders --home region-3")).await;
     fixture.await_served("orders", CLUSTER_CLIENT_ONLY).await;
-    for line in ["keyspace client-ca orders --own", "keyspace limit orders --bytes 1GiB"] {
+    for line in [
+        "keyspace client-ca orders --own-ca",
+        "keyspace limit orders --size-limit 1GiB",
+    ] {
         let refusal = run_failing(&fixture.cluster, &words(line)).await;
         assert!(refusal.contains("Upgrade every node first"), "{refusal}");
     }

@@ -7,7 +7,7 @@ use super::*;
 async fn restore(cluster: &Cluster, options: &str) -> (i64, String) {
     let output = run(
         cluster,
-        &format!("backup restore default --to end.snap -o json {options}"),
+        &format!("backup restore default --out end.snap -o json {options}"),
     )
     .await;
     std::fs::remove_file(cluster.directory.path().join("end.snap")).expect("a restored file");
@@ -49,7 +49,7 @@ async fn an_abandoned_recovery_captures_no_restore() {
 
     cluster.members.iter_mut().for_each(|member| member.kill());
     for selection in ["default", "--all"] {
-        let line = format!("backup restore {selection} --url {url} --to refused");
+        let line = format!("backup restore {selection} --url {url} --out refused");
         assert_refused(&cluster, &line, &format!("--cluster {}", continued.1)).await;
     }
     let selected = format!("--url {url} --cluster {}", abandoned.1);

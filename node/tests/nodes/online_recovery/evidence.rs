@@ -22,7 +22,7 @@ async fn empty_disks_are_not_recovered() {
     cluster.members[0].kill();
     let report = run(
         &cluster,
-        "recover --unsafe --settings n1.toml --from data-1 --to empty.snap",
+        "recover --unsafe --settings n1.toml --from data-1 --out empty.snap",
     )
     .await;
     assert!(
@@ -62,18 +62,18 @@ async fn excluded_disks_are_not_merged_with_others_and_prove_nothing() {
     let renamed = cluster.directory.path().join("renamed");
     std::fs::rename(cluster.members[2].data().join("fenced").join(id), renamed).expect("it was there");
     for excluded in ["data-4", "renamed", "renamed --keyspace orders"] {
-        let line = offline(&format!("--to mixed.snap --from data-1 --from {excluded}"));
+        let line = offline(&format!("--out mixed.snap --from data-1 --from {excluded}"));
         assert_refused(&cluster, &line, "data-1 has taken part in a recovery without").await;
     }
-    let report = run(&cluster, &offline("--from renamed --from data-4 --to excluded.snap")).await;
+    let report = run(&cluster, &offline("--from renamed --from data-4 --out excluded.snap")).await;
     assert!(
         report.contains("continued the cluster without it") && report.contains("may be lost"),
         "{report}"
     );
     assert!(report.contains("revision 100000000001,"), "{report}");
-    let report = run(&cluster, &offline("--from data-1 --to current.snap")).await;
+    let report = run(&cluster, &offline("--from data-1 --out current.snap")).await;
     assert!(report.contains("No acknowledged write is lost"), "{report}");
 
     std::fs::write(cluster.members[0].data().join("recovery.json"), "{").expect("it is writable");
-    assert_refused(&cluster, &offline("--from data-1 --to damaged.snap"), "recovery.json").await;
+    assert_refused(&cluster, &offline("--from data-1 --out damaged.snap"), "recovery.json").await;
 }

@@ -48,7 +48,7 @@ async fn a_possible_loss_is_reported_again_after_another_node_is_lost() {
 
     let report = run(
         &cluster,
-        "recover --unsafe --settings n2.toml --from data-2 --to n2.snap",
+        "recover --unsafe --settings n2.toml --from data-2 --out n2.snap",
     )
     .await;
     assert!(

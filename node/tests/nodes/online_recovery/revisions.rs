@@ -36,7 +36,7 @@ async fn a_vote_does_not_get_the_revision_of_a_lost_write() {
     run(
         &cluster,
         &format!(
-            "recover --unsafe --settings n1.toml --from data-1 --to {}",
+            "recover --unsafe --settings n1.toml --from data-1 --out {}",
             file.display()
         ),
     )
@@ -112,7 +112,7 @@ async fn an_old_history_is_restored_above_the_later_ones_in_the_bucket() {
     let (mut served, _) = put_archived(&cluster).await;
     let to_file = synod(
         &cluster,
-        &words(&format!("backup restore default --cluster {old} --to old.snap")),
+        &words(&format!("backup restore default --cluster {old} --out old.snap")),
     )
     .await;
     assert!(

@@ -36,7 +36,7 @@ impl Node {
     pub(super) async fn assert_move_is_reported_without_cluster(&self) {
         let (url, own) = (self.url("cluster"), self.url("own"));
         let list = format!("backup list --url {url}");
-        let restore = |file| format!("backup restore orders --latest --to {file} --url {url}");
+        let restore = |file| format!("backup restore orders --latest --out {file} --url {url}");
         let moved = format!("orders is now archived to {own}");
         let text = self.run(&list).await;
         assert!(text.contains(&moved) && text.contains(&format!(" at {own}")), "{text}");
@@ -99,7 +99,7 @@ async fn an_earlier_archive_does_not_count_for_a_keyspace_with_a_new_url() {
     let place = format!("keyspace place orders --regions region-1 {ACCEPT}");
     node.run(&format!("{place} --backup-url {own}")).await;
     node.await_gauge(DRILL_GAUGE, 0).await;
-    for line in ["list", "verify", "verify orders", "drill", "restore orders --to file"] {
+    for line in ["list", "verify", "verify orders", "drill", "restore orders --out file"] {
         let mut command = synod_command();
         command.arg("backup").args(line.split(' '));
         command.current_dir(node.cluster.directory.path());
@@ -114,7 +114,7 @@ async fn an_earlier_archive_does_not_count_for_a_keyspace_with_a_new_url() {
     }
     node.run("backup verify --skip orders").await;
     node.run(&format!(
-        "backup restore orders --to file --url {}",
+        "backup restore orders --out file --url {}",
         node.url("cluster")
     ))
     .await;
@@ -135,7 +135,7 @@ async fn the_archived_catalogue_says_which_keyspaces_must_be_restorable() {
         node.archives.path().join("hidden"),
     );
     node.run(&verify).await;
-    for line in ["list", "restore orders --to file"] {
+    for line in ["list", "restore orders --out file"] {
         let text = node.warnings(&format!("backup {line} --url {url}")).await;
         assert!(!text.contains("warning"), "{text}");
     }

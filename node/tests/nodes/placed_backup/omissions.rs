@@ -20,7 +20,7 @@ impl Node {
 
     /// Runs `backup restore --all`, and returns the command that it prints for `orders`.
     async fn printed_command(&self, options: &str) -> String {
-        let line = format!("backup restore --all --to all {options}");
+        let line = format!("backup restore --all --out all {options}");
         self.run_until_it_succeeds(&line).await;
         let text = self.run(&line).await;
         let start = text.find("backup restore orders").expect(&text);
@@ -64,7 +64,7 @@ async fn an_idle_keyspace_gets_no_later_write_and_no_other_history() {
     fs::write(format!("{other}/chain/replaces-{id}"), "").expect("written");
     let output = synod(
         &node.cluster,
-        &["backup", "restore", "--all", "--to", "all", "--at", &at],
+        &["backup", "restore", "--all", "--out", "all", "--at", &at],
     )
     .await;
     let text = String::from_utf8_lossy(&output.stderr);

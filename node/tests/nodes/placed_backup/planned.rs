@@ -17,7 +17,7 @@ impl Node {
         fs::remove_file(self.archives.path().join(new)).expect("removed");
         self.await_archived("orders", new, second).await;
         let line = format!(
-            "backup restore orders --revision {first} --to {new}.snap --previous-url {}",
+            "backup restore orders --revision {first} --out {new}.snap --previous-url {}",
             self.url(previous)
         );
         self.run_until_it_succeeds(&line).await;
@@ -57,7 +57,7 @@ async fn the_writes_between_two_archives_are_restored_from_both() {
     .await;
     node.assert_backfilled("by-setting", "by-placement").await;
     node.run(&format!(
-        "backup restore orders --revision {last} --to last.snap --url {}",
+        "backup restore orders --revision {last} --out last.snap --url {}",
         node.url("by-setting")
     ))
     .await;
@@ -116,7 +116,7 @@ async fn a_move_to_other_regions_and_another_url_leaves_no_gap() {
     node.write("after").await;
     let (new, previous) = (node.url("new"), node.url("away"));
     node.run_until_it_succeeds(&format!(
-        "backup restore orders --revision {revision} --to x.snap --url {new} --previous-url {previous}"
+        "backup restore orders --revision {revision} --out x.snap --url {new} --previous-url {previous}"
     ))
     .await;
     let is_erased = async || {
@@ -144,7 +144,7 @@ async fn a_keyspace_that_only_the_previous_archive_has_is_restored_with_the_othe
     node.await_archived("default", "new", 1).await;
     let at = Timestamp(at.0 + 1000).to_string().replace(' ', "T");
     node.run_until_it_succeeds(&format!(
-        "backup restore --all --at {at} --to all --previous-url {previous}"
+        "backup restore --all --at {at} --out all --previous-url {previous}"
     ))
     .await;
     node.run("snapshot status all/orders.snap").await;

@@ -76,7 +76,7 @@ async fn a_rollback_of_default_keeps_users_and_keyspaces_and_can_be_undone() {
     node.run_printed(&done, "To return to it").await;
     assert!(as_root("lease list").contains(&later_lease));
     assert_eq!(as_root("get key --prefix"), "key/2\nmistake");
-    assert_eq!(node.json("backup restore default --to end.snap").await["revision"], 8);
+    assert_eq!(node.json("backup restore default --out end.snap").await["revision"], 8);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -255,12 +255,12 @@ async fn the_size_limit_and_the_ca_requirement_survive_a_rollback_and_the_loss_o
     node.create_orders().await;
     etcdctl(node.orders, "put key good");
     etcdctl(node.orders, "put key mistake");
-    node.run("keyspace limit orders --bytes 1").await;
-    node.run("keyspace client-ca orders --own").await;
+    node.run("keyspace limit orders --size-limit 1").await;
+    node.run("keyspace client-ca orders --own-ca").await;
     node.await_archived("orders", 3).await;
     let rollback = "backup rollback orders --revision 2 --yes";
     node.assert_refused(rollback, "size limit").await;
-    node.run("keyspace limit orders --bytes 1GiB").await;
+    node.run("keyspace limit orders --size-limit 1GiB").await;
     node.run(rollback).await;
     node.await_archived("orders", 5).await;
     drop(node);

@@ -202,7 +202,7 @@ async fn assert_archive_restores(release: &str) {
         run_ok(&cluster, &["backup", "verify", name, "--url", &url]).await;
         run_ok(
             &cluster,
-            &["backup", "restore", name, "--url", &url, "--to", "latest.snap"],
+            &["backup", "restore", name, "--url", &url, "--out", "latest.snap"],
         )
         .await;
         run_ok(

@@ -216,7 +216,7 @@ async fn a_node_without_a_keyspace_neither_fails_its_writes_nor_blocks_maintenan
     let at_fifth = format!("--endpoints=127.0.0.1:{}", cluster.members[4].http);
     run_until(
         &cluster,
-        &["maintenance", "request", "n2", "--for=2h", &at_fifth],
+        &["maintenance", "request", "n2", "--duration=2h", &at_fifth],
         "n2 is in maintenance",
     )
     .await;

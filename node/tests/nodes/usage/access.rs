@@ -34,7 +34,7 @@ async fn key_names_need_the_access_of_a_snapshot() {
     for token in ["", &backup] {
         assert_status(node, token, "default", 403).await;
     }
-    for command in ["keyspace usage default", "top --for 10ms"] {
+    for command in ["keyspace usage default", "top --duration 10ms"] {
         let error = run_failing(&cluster, &words(command)).await;
         assert!(
             error.contains("Set admin.token_file") && !error.contains("private"),
@@ -62,7 +62,7 @@ async fn a_placed_keyspace_is_read_only_at_its_replicas() {
     let usage = run_json(&cluster, "keyspace usage orders").await;
     assert_eq!([&usage["node"], &usage["prefixes"][0]["name"]], ["n1", "orders/"]);
     assert_eq!(run_json(&cluster, "keyspace usage default").await["total"]["keys"], 0);
-    let top = run_json(&cluster, "top --keyspace orders --for 10ms").await;
+    let top = run_json(&cluster, "top --keyspace orders --duration 10ms").await;
     assert_eq!(rows(&top["nodes"]), ["n1"]);
     assert!(rows(&top["missing"]).is_empty(), "{top}");
 }

@@ -42,7 +42,7 @@ async fn a_bundle_has_every_running_node_with_and_without_a_quorum() {
     for (down, missing) in [(2, &["n3"][..]), (1, &["n2", "n3"])] {
         cluster.members[down].kill();
         let archive = format!("{down}.tar.gz");
-        let printed = run_json(&cluster, &format!("support-bundle --to {archive}")).await;
+        let printed = run_json(&cluster, &format!("support-bundle --out {archive}")).await;
         assert_eq!(rows(&printed["missing_nodes"]), missing);
         let files = extract(&cluster, &archive);
         assert_eq!(rows(&parse(&files["manifest.json"])["missing_nodes"]), missing);
@@ -62,10 +62,10 @@ async fn a_bundle_has_every_running_node_with_and_without_a_quorum() {
         assert_eq!(parse(&files["node-1/keyspace-status.json"])["orders"]["node"], 1);
         assert!(files["node-1/warnings.log"].contains("Z WARN authentication is disabled"));
     }
-    let error = run_failing(&cluster, &words("support-bundle --to 1.tar.gz")).await;
+    let error = run_failing(&cluster, &words("support-bundle --out 1.tar.gz")).await;
     assert!(error.contains("1.tar.gz exists"), "{error}");
     cluster.members[0].kill();
-    let error = run_failing(&cluster, &words("support-bundle --to 0.tar.gz")).await;
+    let error = run_failing(&cluster, &words("support-bundle --out 0.tar.gz")).await;
     assert!(error.contains("no node responded") && !cluster.directory.path().join("0.tar.gz").exists());
 }
 
@@ -73,7 +73,7 @@ async fn a_bundle_has_every_running_node_with_and_without_a_quorum() {
 async fn a_bundle_says_why_a_cluster_does_not_start() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], "[self_join]\nrole = \"voter\"\n");
     cluster.members[0].start(true);
-    run_until(&cluster, &words("support-bundle --to b.tar.gz"), "with 0 nodes").await;
+    run_until(&cluster, &words("support-bundle --out b.tar.gz"), "with 0 nodes").await;
     let manifest = &extract(&cluster, "b.tar.gz")["manifest.json"];
     assert!(manifest.contains("HTTP status 503"), "{manifest}");
 }
@@ -117,7 +117,7 @@ async fn a_bundle_has_no_planted_secret() {
 
     let mut command = synod_command();
     let admin = format!("127.0.0.1:{}", cluster.members[0].http);
-    command.args(words("support-bundle --to b.tar.gz --timeout 30s --token-file viewer"));
+    command.args(words("support-bundle --out b.tar.gz --timeout 30s --token-file viewer"));
     command.env(
         "SYNOD_ENDPOINTS",
         format!("{admin},http://me:planted-endpoint@127.0.0.1:{closed}"),

@@ -76,17 +76,17 @@ async fn a_node_without_the_routes_is_named_and_the_others_are_used() {
 
     let usage = run_json(&cluster, &format!("keyspace usage default {endpoints}")).await;
     assert_eq!(usage["node"], "n2");
-    let top = run_json(&cluster, &format!("top --for 10ms {endpoints}")).await;
+    let top = run_json(&cluster, &format!("top --duration 10ms {endpoints}")).await;
     assert_eq!(rows(&top["nodes"]), ["n2"]);
     assert!(top["missing"][0]["reason"].to_string().contains("older build"), "{top}");
-    let manifest = run_json(&cluster, &format!("support-bundle --to mixed.tar.gz {endpoints}")).await;
+    let manifest = run_json(&cluster, &format!("support-bundle --out mixed.tar.gz {endpoints}")).await;
     let expected = "n1 lacks settings.json and warnings.log: the node runs an older version";
     assert!(rows(&manifest["failures"]).contains(&expected.into()), "{manifest}");
     let files = bundle::extract(&cluster, "mixed.tar.gz");
     assert!(files.contains_key("node-1/metrics.txt") && files.contains_key("node-2/settings.json"));
 
     cluster.members[1].kill();
-    for command in ["keyspace usage default", "top --for 10ms"] {
+    for command in ["keyspace usage default", "top --duration 10ms"] {
         let error = run_failing(&cluster, &words(&format!("{command} --timeout 30s {endpoints}"))).await;
         assert!(error.contains("runs an older build"), "{error}");
     }

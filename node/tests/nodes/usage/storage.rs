@@ -86,7 +86,11 @@ async fn hostile_names_stay_text_and_invalid_parameters_are_rejected() {
     let longest = &run_json(&cluster, "keyspace usage default").await["largest_keys"][0];
     assert_eq!(longest["name"], "x".repeat(512) + "…");
 
-    for line in ["keyspace usage default --depth 0", "top --limit 1001", "top --for 2h"] {
+    for line in [
+        "keyspace usage default --depth 0",
+        "top --limit 1001",
+        "top --duration 2h",
+    ] {
         assert_eq!(synod(&cluster, &words(line)).await.status.code(), Some(2), "{line}");
     }
     for query in [
@@ -122,7 +126,7 @@ async fn both_commands_work_with_an_alarm_and_with_a_full_disk() {
         cluster.until("writes are rejected", is_rejected).await;
         cluster.await_status(0, setting, applies).await;
         run_until(&cluster, &words("keyspace usage default"), " logs/\n").await;
-        assert_eq!(rows(&run_json(&cluster, "top --for 10ms").await["nodes"]), ["n1"]);
+        assert_eq!(rows(&run_json(&cluster, "top --duration 10ms").await["nodes"]), ["n1"]);
     }
 }
 

@@ -84,7 +84,7 @@ async fn requests_bytes_errors_and_watches_of_all_nodes_are_counted() {
         http_request(first.clients, "POST /v3/kv/range", &[], r#"{"key":"anNvbi8x"}"#).await;
     };
     let complete_sample = cluster.until("a sample with every kind of request", async || {
-        let top = run_json(&cluster, "top --for 1s").await;
+        let top = run_json(&cluster, "top --duration 1s").await;
         let has_all = rows(&top["prefixes"])
             .iter()
             .filter(|row| count(row, "requests") > 1)
@@ -111,7 +111,7 @@ async fn requests_bytes_errors_and_watches_of_all_nodes_are_counted() {
     let clients = Vec::from_iter(clients.map(|row| json!([row["name"], row["address"], row["requests"]])));
     assert_eq!(clients, [json!([null, "127.0.0.1", top["total"]["requests"]])]);
 
-    let line = format!("top --for 1s --timeout 30s --prefix {HOSTILE_PREFIX}");
+    let line = format!("top --duration 1s --timeout 30s --prefix {HOSTILE_PREFIX}");
     let filtered = cluster.until("a sample with the hostile key", async || {
         Some(run_ok(&cluster, &words(&line)).await).filter(|text| text.contains(HOSTILE_PREFIX))
     });
@@ -192,7 +192,7 @@ async fn users_are_named_in_samples_and_in_the_log_of_slow_requests() {
         kv.put(put("denied/1", "value")).await.expect_err("no user");
     };
     let observed = cluster.until("both clients are sampled, and one is logged", async || {
-        let top = run_json(&cluster, "top --for 1s --token-file token").await;
+        let top = run_json(&cluster, "top --duration 1s --token-file token").await;
         let log = node.read_log();
         let mut lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
         let slow = lines.find(|line| line["method"] == "Put")?;
@@ -227,7 +227,7 @@ async fn a_client_with_a_certificate_is_named_by_it() {
                 etcdctl(&endpoint, &[&flags[0], &flags[1], &flags[2], "get", "a/1"]);
             }
         });
-        let top = run_json(&cluster, "top --for 1s").await;
+        let top = run_json(&cluster, "top --duration 1s").await;
         read.await.expect("the reads succeed");
         rows(&top["clients"]).first().cloned()
     });

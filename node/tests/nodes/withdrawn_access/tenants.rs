@@ -188,7 +188,7 @@ impl Holder for Tenant {
         let own_files = (0..3).map(|index| format!("cas-{index}/orders.pem"));
         match self.withdrawal {
             CaWithdrawal::RequireOwn => {
-                run_ok(cluster, &words("keyspace client-ca orders --own")).await;
+                run_ok(cluster, &words("keyspace client-ca orders --own-ca")).await;
                 return;
             }
             CaWithdrawal::InstallOwn => {

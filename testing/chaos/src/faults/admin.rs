@@ -382,7 +382,7 @@ impl Administrator {
     /// Disables local reads, and then enables them again.
     async fn toggle_local_reads(&mut self) {
         let within = *self.random.pick(&["0", "0", "300ms"]);
-        for how in [&["--at-leader"][..], &["--local", "--max-write-delay", within]] {
+        for how in [&["--at-leader"][..], &["--local-reads", "--max-write-delay", within]] {
             let arguments = self
                 .context
                 .cluster

@@ -96,7 +96,7 @@ impl KeyspaceIntent {
         if let Some(writes) = line.value("--writes") {
             self.write_limit = Some(writes.parse().ok());
         }
-        if let Some(bytes) = line.value("--bytes").or(line.value("--size-limit")) {
+        if let Some(bytes) = line.value("--size-limit") {
             self.size_limit = Some(bytes.parse().ok().filter(|bytes| *bytes > 0));
         }
     }

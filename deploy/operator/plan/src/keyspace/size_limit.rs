@@ -34,7 +34,8 @@ pub(super) fn plan(spec: &Spec, owner: &Owner, listed: &KeyspaceListing) -> Resu
         .filter(|wanted| wanted.0 != listed.size_limit.unwrap_or(0))
     {
         Some(SizeLimit(bytes)) if owner.applied_size_limit.is_some() => Err(StatusNote::needs_decision(format!(
-            "the size limit was changed manually. Change sizeLimit, or run: synod keyspace limit {} --bytes {bytes}",
+            "the size limit was changed manually. Change sizeLimit, or run: \
+             synod keyspace limit {} --size-limit {bytes}",
             listed.name
         ))),
         wanted => Ok(wanted.map(Step::LimitSize)),

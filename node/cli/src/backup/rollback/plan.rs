@@ -133,7 +133,7 @@ impl RollbackPlan {
             let (total, limit) = (ByteSize(total), ByteSize(limit));
             bail!(
                 "the store would have {total}, and its size limit is {limit}: raise it with \
-                 synod keyspace limit {} --bytes SIZE",
+                 synod keyspace limit {} --size-limit SIZE",
                 keyspace.name()
             );
         }

@@ -73,7 +73,7 @@ fn a_tenant_is_added_renewed_and_revoked_without_a_restart() {
     shop.await_put("orders/client-other", true);
     assert!(!shop.put_as("first"), "an earlier revocation stays in the list");
 
-    shop.run(&format!("synod keyspace limit orders --bytes 1B {admin}"));
+    shop.run(&format!("synod keyspace limit orders --size-limit 1B {admin}"));
     until("the list shows the alarm", || {
         shop.put_as("orders/client-other");
         let list = shop.run(&format!("synod keyspace list {admin}"));

@@ -121,7 +121,7 @@ impl Lifetime {
         let (revision, keys) = self.read_at(name, node).await?;
         let (file, flags) = ("check.snap", self.archive_flags(name).await?);
         let (line, begun) = (
-            format!("backup restore {name} {flags} --revision {revision} --to {file}"),
+            format!("backup restore {name} {flags} --revision {revision} --out {file}"),
             Instant::now(),
         );
         let restored = loop {

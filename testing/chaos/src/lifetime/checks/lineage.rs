@@ -54,7 +54,7 @@ impl Lifetime {
         let (revision, keys) = self.read_at(name, node).await?;
 
         let (file, id) = ("newest.snap", self.archive_flags(name).await?);
-        let line = format!("backup restore {name} {id} --latest --to {file} {flags}");
+        let line = format!("backup restore {name} {id} --latest --out {file} {flags}");
         let mut restored = Value::Null;
         for _ in 0..ARCHIVE_INTERVALS {
             sleep(BACKUP_INTERVAL).await;
@@ -82,7 +82,7 @@ impl Lifetime {
 
     /// Checks that a restore which reaches no node is refused, and names the `continued` history as a choice.
     pub(in crate::lifetime) async fn check_refusal_to_choose(&self, flags: &str, continued: &str) -> CheckResult {
-        let line = format!("backup restore --all --to refused {flags}");
+        let line = format!("backup restore --all --out refused {flags}");
         let reply = self.query(&line).await?;
         if reply.is_success() || !reply.stderr.contains(&format!("--cluster {continued}")) {
             return Err(violation(format!("synod {line}: {}", reply.describe())));

@@ -64,7 +64,7 @@ impl Lifetime {
         let mut ledger: Ledger = writer.ledger().clone();
         if let Some(archived) = archived {
             let restored = self
-                .require(&format!("backup restore {name} {flags} --latest --to {name}.snap"))
+                .require(&format!("backup restore {name} {flags} --latest --out {name}.snap"))
                 .await?;
             let revision = restored.json()["revision"]
                 .as_i64()
