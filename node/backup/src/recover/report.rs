@@ -79,7 +79,7 @@ impl RecoveryReport {
             let member = |(_, configuration): &(Slot, _)| member_index(configuration, survivor.identity()).is_some();
             report.disk(survivor, governing.since(chosen.next()).any(member));
             if let Some(defect) = defect {
-                report.line(format!("    Counts as lost for the verdict: {defect}"));
+                report.line(format!("    Counts as lost in this report: {defect}"));
             }
         }
         report

@@ -56,7 +56,7 @@ pub(super) fn run(mut client: AdminClient, nodes: &Endpoints, request: &RecoverR
 
 fn table(response: &RecoverResponse, names: &NodeNames) -> String {
     let mut table = Builder::default();
-    table.push_record(["KEYSPACE", "VERDICT", "VOTERS", "TOLERATED FAILURES"]);
+    table.push_record(["KEYSPACE", "RESULT", "VOTERS", "TOLERATED FAILURES"]);
     for keyspace in &response.keyspaces {
         table.push_record([
             format!("{}{}", keyspace.name, if keyspace.deleted { " (deleted)" } else { "" }),
@@ -80,7 +80,7 @@ fn consequences(response: &RecoverResponse) -> Vec<String> {
     let mut lines = Vec::new();
     if taking(RecoveryRisk::LostWrites).any(|keyspace| keyspace.from_earlier_recovery) {
         lines.push(
-            "The verdicts include the possible loss of an earlier recovery, until its nodes rejoin or are removed.",
+            "The results include the possible loss of an earlier recovery, until its nodes rejoin or are removed.",
         );
     }
     if taking(RecoveryRisk::LostWrites).next().is_some() {
@@ -158,7 +158,7 @@ fn next_steps(request: &RecoverRequest, response: &RecoverResponse) -> Vec<Strin
             );
             vec![
                 format!(
-                    "These verdicts do not hold if {names} have gone on without the others, in a recovery of their own."
+                    "These results do not hold if {names} have gone on without the others, in a recovery of their own."
                 ),
                 format!("This dry run has changed nothing. To go on without {names}, on one side of a partition only:"),
                 format!("  synod recover --lost {selectors} --yes{risks}"),

@@ -69,7 +69,7 @@ pub(super) struct Arguments {
     /// Builds a snapshot from the data directory of a stopped node; repeat for each remaining node
     #[arg(long, value_name = "DIR", requires_all = ["settings", "to"])]
     from: Vec<PathBuf>,
-    /// With --lost: shows the verdict for each keyspace, and changes nothing
+    /// With --lost: shows the result for each keyspace, and changes nothing
     #[arg(long, conflicts_with_all = ["rejoin", "inspect", "from"])]
     dry_run: bool,
     /// Confirms --lost, --rejoin or --delete-fenced
