@@ -53,7 +53,8 @@ impl TlsFiles {
 
     fn load(&self) -> Result<ClientConfig> {
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(self.read_ca()?.as_bytes()).flatten());
+        let cas = parse_certificates(&self.read_ca()?).context("the operator's ca.crt is damaged")?;
+        roots.add_parsable_certificates(cas);
         ensure!(!roots.is_empty(), "the operator's ca.crt has no certificate in PEM");
         let builder = ClientConfig::builder_with_provider(crypto_provider())
             .with_safe_default_protocol_versions()?
@@ -62,11 +63,23 @@ impl TlsFiles {
             return Ok(builder.with_no_client_auth());
         };
         let unreadable = |path: &Path| format!("cannot read {}", path.display());
-        let chain = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect);
-        let chain = chain.with_context(|| unreadable(certificate))?;
+        let chain = std::fs::read_to_string(certificate).with_context(|| unreadable(certificate))?;
+        let chain = parse_certificates(&chain).with_context(|| unreadable(certificate))?;
         let key = PrivateKeyDer::from_pem_file(key).with_context(|| unreadable(key))?;
         Ok(builder.with_client_auth_cert(chain, key)?)
     }
+}
+
+/// Parses PEM files that were joined with `cat`. rustls skips a section that does not begin in the first column.
+fn parse_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>> {
+    let text = text.replace('\u{feff}', "\n");
+    let text = text.replace("----------BEGIN ", "-----\n-----BEGIN ");
+    let text = String::from_iter(text.lines().flat_map(|line| [line.trim(), "\n"]));
+    let certificates = CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>()?;
+
+    let sections = text.lines().filter(|line| *line == "-----BEGIN CERTIFICATE-----");
+    ensure!(sections.count() == certificates.len(), "a certificate is truncated");
+    Ok(certificates)
 }
 
 #[cfg(test)]
@@ -97,6 +110,21 @@ mod tests {
         let (connected, accepted) = tokio::join!(files.connect(host, stream), accepted);
         connected?;
         accepted.context("the server rejected the client").map(drop)
+    }
+
+    #[test]
+    fn joined_files_are_read_whole_or_rejected() -> Result<()> {
+        let pem = rcgen::generate_simple_self_signed(["ca".to_owned()])?.cert.pem();
+        for separator in ["", "\n", "\r\n  ", "\u{feff}"] {
+            assert_eq!(
+                parse_certificates(&[pem.trim_end(), separator, &pem].concat())?.len(),
+                2
+            );
+        }
+        for damaged in [[pem.as_str(), &pem[..100]].concat(), [&pem[..100], "\n", &pem].concat()] {
+            assert!(parse_certificates(&damaged).is_err());
+        }
+        Ok(())
     }
 
     #[tokio::test]
