@@ -9,16 +9,24 @@ use transport::trust_file::TrustFile;
 use crate::certs::{CertsError, file_error};
 use crate::inspect::CertificateSummary;
 
-const PEM_END: &str = "-----END CERTIFICATE-----";
+const PEM_END: &str = "-----END ";
+const DASHES: &str = "-----";
 
 /// Splits a bundle into the certificates that `selects` accepts, and the rest.
 pub(crate) fn split(bundle: &str, selects: impl Fn(&CertificateSummary) -> bool) -> (String, String) {
-    let blocks = bundle
-        .trim_start_matches('\u{feff}')
-        .trim_end()
-        .split_inclusive(PEM_END);
-    let blocks = blocks.map(|block| format!("{}\n", block.trim()));
+    let mut rest = bundle.trim_start_matches('\u{feff}').trim_end();
+    let blocks = std::iter::from_fn(|| {
+        let block;
+        (block, rest) = rest.split_at(find_section_end(rest).unwrap_or(rest.len()));
+        (!block.is_empty()).then(|| format!("{}\n", block.trim()))
+    });
     blocks.partition(|block| parse(block).iter().any(&selects))
+}
+
+/// Returns the offset after the first section of any type, so that a revocation list is not removed with the next CA.
+fn find_section_end(text: &str) -> Option<usize> {
+    let label = text.find(PEM_END)? + PEM_END.len();
+    Some(label + text[label..].find(DASHES)? + DASHES.len())
 }
 
 /// Returns the bundle without the certificates that have the key of one of `removed`.
@@ -63,5 +71,21 @@ pub(crate) fn read_optional(path: &Path) -> Result<Option<String>, CertsError> {
     match fs::read_to_string(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         other => other.map(Some).map_err(file_error("read", path)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removing_a_certificate_keeps_the_sections_before_it() {
+        let [kept, removed] = [(); 2].map(|()| {
+            let generated = rcgen::generate_simple_self_signed(["ca".to_owned()]);
+            generated.expect("a certificate").cert.pem()
+        });
+        let others = kept.replace("CERTIFICATE", "TRUSTED CERTIFICATE");
+        let bundle = others.trim_end().to_owned() + &removed + &kept;
+        assert_eq!(without(&bundle, &parse(&removed)), others + &kept);
     }
 }

@@ -160,6 +160,7 @@ rows! {
     access_ends_when_the_shared_ca_is_replaced: Tenant, CaWithdrawal::ReplaceShared;
     access_ends_when_the_shared_ca_expires: Tenant, CaWithdrawal::ExpireShared;
     access_ends_when_the_certificate_is_revoked_under_systemd: Tenant, CaWithdrawal::RevokeUnderSystemd;
+    access_ends_when_the_list_of_another_keyspace_revokes_the_certificate: Tenant, CaWithdrawal::RevokeElsewhere;
     access_ends_when_the_ca_of_a_peer_is_removed: Peer, PeerWithdrawal::RemoveCa;
     access_ends_when_the_ca_of_a_peer_is_removed_under_systemd: Peer, PeerWithdrawal::RemoveCaUnderSystemd;
 }

@@ -11,8 +11,12 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use x509_parser::asn1_rs::Any;
 use x509_parser::certificate::X509Certificate;
+use x509_parser::error::X509Error;
+use x509_parser::extensions::{ParsedExtension, X509Extension};
+use x509_parser::oid_registry::{OID_SIG_ECDSA_WITH_SHA256, OID_SIG_ECDSA_WITH_SHA384};
 use x509_parser::prelude::FromDer;
 use x509_parser::revocation_list::CertificateRevocationList;
+use x509_parser::x509::X509Name;
 
 const BEGIN: &[u8] = b"-----BEGIN ";
 const END: &[u8] = b"-----END ";
@@ -26,6 +30,9 @@ pub struct TrustFile {
     pub certificates: Vec<CertificateDer<'static>>,
     /// The revocation lists.
     pub lists: Vec<RevocationList>,
+    /// The number of certificates with OpenSSL's trust settings, as in a system's bundle. Such settings can forbid a
+    /// certificate's use, so these are not among `certificates`. etcd ignores them too.
+    pub ignored: usize,
 }
 
 /// One certificate revocation list. Its signature has not been verified.
@@ -63,7 +70,7 @@ pub enum ItemError {
     #[error("the PEM section is damaged: it is not a valid certificate or revocation list")]
     Damaged,
     /// A PEM section has certificates in a format that is not supported.
-    #[error("the PEM section {0} is not supported: convert it with `openssl x509` or `openssl pkcs7 -print_certs`")]
+    #[error("the PEM section {0} is not supported: convert it with `openssl pkcs7 -print_certs`")]
     Unsupported(String),
     /// The data is neither text nor a valid DER item.
     #[error("this is neither UTF-8 text nor a complete certificate or revocation list in DER")]
@@ -101,14 +108,12 @@ impl TrustFile {
         let end = [END, label, DASHES].concat();
         let rest = rest.strip_prefix(&end[..]).ok_or(ItemError::MissingEnd)?;
 
-        let unsupported = || ItemError::Unsupported(String::from_utf8_lossy(label).into_owned());
         match label {
-            b"CERTIFICATE" | b"X509 CERTIFICATE" | b"X509 CRL" | b"CRL" => {
+            b"TRUSTED CERTIFICATE" if has_trust_settings(body) => self.ignored += 1,
+            b"CERTIFICATE" | b"X509 CERTIFICATE" | b"TRUSTED CERTIFICATE" | b"X509 CRL" | b"CRL" => {
                 self.read_body(body).ok_or(ItemError::Damaged)?;
             }
-            // OpenSSL may append trust settings, which can forbid the certificate's use.
-            b"TRUSTED CERTIFICATE" => self.read_body(body).ok_or_else(unsupported)?,
-            b"PKCS7" | b"CMS" => return Err(unsupported()),
+            b"PKCS7" | b"CMS" => return Err(ItemError::Unsupported(String::from_utf8_lossy(label).into_owned())),
             _ => {}
         }
         Ok(rest)
@@ -116,12 +121,7 @@ impl TrustFile {
 
     /// Reads the base64 text of a section, which must consist of one or more DER items.
     fn read_body(&mut self, body: &[u8]) -> Option<()> {
-        // rustls offers its base64 decoder only for whole sections.
-        let mut section = b"-----BEGIN CERTIFICATE-----\n".to_vec();
-        section.extend(body.iter().filter(|byte| !byte.is_ascii_whitespace()));
-        section.extend(b"\n-----END CERTIFICATE-----\n");
-        let der = CertificateDer::from_pem_slice(&section).ok()?;
-
+        let der = decode_base64(body)?;
         let mut rest = self.read_der(&der)?;
         while !rest.is_empty() {
             rest = self.read_der(rest)?;
@@ -154,12 +154,68 @@ impl RevocationList {
         })
     }
 
+    /// Returns whether this is the name of its CA. Different tools encode the same name with different string types.
+    pub fn has_issuer(&self, name: &X509Name<'_>) -> bool {
+        name.as_raw() == self.issuer
+            || X509Name::from_der(&self.issuer).is_ok_and(|(_, issuer)| issuer.to_string() == name.to_string())
+    }
+
     /// Returns whether this CA has signed the list. It is false for a signature algorithm that ring lacks.
     pub fn is_signed_by(&self, ca: &X509Certificate<'_>) -> bool {
-        ca.subject().as_raw() == self.issuer
+        self.has_issuer(ca.subject())
             && CertificateRevocationList::from_der(&self.der)
                 .is_ok_and(|(_, list)| list.verify_signature(ca.public_key()).is_ok())
     }
+
+    /// Like [`Self::is_signed_by`]. But for an algorithm that ring lacks, such as ECDSA with SHA-512, the CA's name
+    /// suffices, unless the list has the identifier of another key.
+    pub fn may_be_signed_by(&self, ca: &X509Certificate<'_>) -> bool {
+        let Ok((_, list)) = CertificateRevocationList::from_der(&self.der) else {
+            return false;
+        };
+        // For these, the error only says that the CA has another type of key.
+        let is_supported =
+            [OID_SIG_ECDSA_WITH_SHA256, OID_SIG_ECDSA_WITH_SHA384].contains(&list.signature_algorithm.algorithm);
+        let signer_id = find_key_id(list.extensions(), |extension| match extension {
+            ParsedExtension::AuthorityKeyIdentifier(authority) => Some(authority.key_identifier.as_ref()?.0),
+            _ => None,
+        });
+        let ca_id = find_key_id(ca.extensions(), |extension| match extension {
+            ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0),
+            _ => None,
+        });
+
+        self.has_issuer(ca.subject())
+            && match list.verify_signature(ca.public_key()) {
+                Err(X509Error::SignatureUnsupportedAlgorithm) if !is_supported => {
+                    signer_id.zip(ca_id).is_none_or(|(signer, ca)| signer == ca)
+                }
+                verified => verified.is_ok(),
+            }
+    }
+}
+
+fn find_key_id<'a>(
+    extensions: &'a [X509Extension<'a>],
+    select: fn(&'a ParsedExtension<'a>) -> Option<&'a [u8]>,
+) -> Option<&'a [u8]> {
+    extensions.iter().map(X509Extension::parsed_extension).find_map(select)
+}
+
+fn decode_base64(body: &[u8]) -> Option<Vec<u8>> {
+    // rustls offers its base64 decoder only for whole sections.
+    let mut section = b"-----BEGIN CERTIFICATE-----\n".to_vec();
+    section.extend(body.iter().filter(|byte| !byte.is_ascii_whitespace()));
+    section.extend(b"\n-----END CERTIFICATE-----\n");
+    Some(CertificateDer::from_pem_slice(&section).ok()?.to_vec())
+}
+
+/// Returns whether the text of a `TRUSTED CERTIFICATE` section has a second DER value after the certificate.
+fn has_trust_settings(body: &[u8]) -> bool {
+    decode_base64(body).is_some_and(|der| {
+        let settings = Any::from_der(&der).and_then(|(rest, _)| Any::from_der(rest));
+        settings.is_ok_and(|(rest, _)| rest.is_empty())
+    })
 }
 
 /// rustls accepts some CA certificates that x509-parser rejects, and the reverse.

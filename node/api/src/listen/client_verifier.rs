@@ -84,7 +84,7 @@ pub(super) fn parse_certificate<'c>(
 }
 
 /// Returns whether one of these CAs signed the certificate directly.
-pub(super) fn is_signed_by(certificate: &X509Certificate<'_>, cas: &[CertificateDer<'_>]) -> bool {
+fn is_signed_by(certificate: &X509Certificate<'_>, cas: &[CertificateDer<'_>]) -> bool {
     cas.iter().flat_map(parse_certificate).any(|ca| {
         ca.subject().as_raw() == certificate.issuer().as_raw()
             && certificate.verify_signature(Some(ca.public_key())).is_ok()

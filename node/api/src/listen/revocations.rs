@@ -10,7 +10,7 @@ use rustls_pki_types::CertificateDer;
 use transport::trust_file::RevocationList;
 use x509_parser::certificate::X509Certificate;
 
-use super::client_verifier::{is_signed_by, parse_certificate};
+use super::client_verifier::parse_certificate;
 
 /// A serial number of this length is random, so two CAs do not both issue it by accident.
 const RANDOM_SERIAL_BYTES: usize = 8;
@@ -86,14 +86,9 @@ impl Revocations {
     }
 
     fn find_signer<'a>(&self, loaded: &'a LoadedList) -> Option<&'a CertificateDer<'static>> {
-        let find = || self.cas.iter().find(|ca| loaded.is_signed_by(ca)).cloned();
+        let is_signer = |ca: &&CertificateDer<'_>| parse_certificate(ca).is_ok_and(|ca| loaded.list.is_signed_by(&ca));
+        let find = || self.cas.iter().find(is_signer).cloned();
         loaded.signer.get_or_init(find).as_ref()
-    }
-}
-
-impl LoadedList {
-    fn is_signed_by(&self, ca: &CertificateDer<'_>) -> bool {
-        parse_certificate(ca).is_ok_and(|ca| self.list.is_signed_by(&ca))
     }
 }
 
@@ -105,8 +100,8 @@ impl RevocationCheck {
     /// Returns whether a list revokes the certificate. `intermediates` are the CAs that its client has presented.
     pub(super) fn is_revoked(&self, certificate: &X509Certificate<'_>, intermediates: &[CertificateDer<'_>]) -> bool {
         self.revocations.lists.iter().any(|one| {
-            one.list.issuer == certificate.issuer().as_raw()
-                && one.list.revoked.contains_key(certificate.raw_serial())
+            one.list.revoked.contains_key(certificate.raw_serial())
+                && one.list.has_issuer(certificate.issuer())
                 && self.applies(one, certificate, intermediates)
         })
     }
@@ -118,12 +113,15 @@ impl RevocationCheck {
         certificate: &X509Certificate<'_>,
         intermediates: &[CertificateDer<'_>],
     ) -> bool {
-        let has_issued = |ca: &CertificateDer<'_>| is_signed_by(certificate, std::slice::from_ref(ca));
+        let has_issued = |ca: &X509Certificate<'_>| {
+            loaded.list.has_issuer(ca.subject()) && certificate.verify_signature(Some(ca.public_key())).is_ok()
+        };
 
         if let Some(signer) = self.revocations.find_signer(loaded) {
             // During a rotation, the new key signs the revocations of the old one, and both are trusted.
             let is_random = certificate.raw_serial().len() >= RANDOM_SERIAL_BYTES;
-            return has_issued(signer) || is_random && self.trusted.iter().any(|ca| have_same_key(ca, signer));
+            return parse_certificate(signer).is_ok_and(|signer| has_issued(&signer))
+                || is_random && self.trusted.iter().any(|ca| have_same_key(ca, signer));
         }
 
         // The signer is an intermediate CA, or cannot be verified. Where the list was installed, its name must suffice.
@@ -132,11 +130,15 @@ impl RevocationCheck {
             InstalledFor::Keyspace(name) => self.keyspace.as_ref() == Some(name),
             InstalledFor::Others => false,
         };
-        is_installed || intermediates.iter().any(|ca| has_issued(ca) && loaded.is_signed_by(ca))
+        let mut cas = intermediates
+            .iter()
+            .chain(&self.trusted[..])
+            .flat_map(parse_certificate);
+        is_installed || cas.any(|ca| has_issued(&ca) && loaded.list.may_be_signed_by(&ca))
     }
 }
 
-fn have_same_key(one: &CertificateDer<'_>, other: &CertificateDer<'_>) -> bool {
+pub(super) fn have_same_key(one: &CertificateDer<'_>, other: &CertificateDer<'_>) -> bool {
     match (parse_certificate(one), parse_certificate(other)) {
         (Ok(one), Ok(other)) => one.public_key().raw == other.public_key().raw,
         _ => false,

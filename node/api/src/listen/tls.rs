@@ -23,14 +23,14 @@ use tokio_rustls::server::TlsStream;
 use tracing::{error, info, warn};
 use transport::pem::{self, PemError, provider};
 use transport::trust::{self, TrustedCas};
-use transport::trust_file::{RevocationList, TrustFile};
+use transport::trust_file::TrustFile;
 use transport::validity::{NodeCertificate, RevokedNodes, chain_expiry};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::{FromDer, GeneralName};
 
 use super::client_validity::{ClientValidity, InvalidCertificateError};
 use super::revocations::{InstalledFor, RevocationCheck, Revocations};
-use super::shared_lists::SharedLists;
+use super::shared_lists::{SharedLists, SharedRevocations};
 use super::tenant_list::TenantList;
 use super::tenants::{KeyspaceCaDirectory, KeyspaceCas};
 use super::used_certificates::{ClientCertificates, PortCertificates};
@@ -116,7 +116,7 @@ struct TlsFileContents {
     ca: Vec<u8>,
     revoked: Vec<u8>,
     keyspaces: KeyspaceCas,
-    shared: Vec<Arc<RevocationList>>,
+    shared: SharedRevocations,
 }
 
 impl TlsFileContents {
@@ -145,13 +145,20 @@ impl TlsFileContents {
         for (name, lists) in &self.keyspaces.revoked {
             all.add_lists(lists.clone(), &InstalledFor::Keyspace(name.clone()));
         }
-        all.add_lists(self.shared.clone(), &InstalledFor::Others);
+        all.add_lists(self.shared.lists.clone(), &InstalledFor::Others);
 
         let tenants = self.keyspaces.by_keyspace.iter();
         let tenants = tenants.filter_map(|(name, ca)| Some((InstalledFor::Keyspace(name.clone()), ca.as_ref().ok()?)));
         for (installed_for, content) in tenants.chain([(InstalledFor::Port, &self.ca)]) {
             // An unusable CA file is reported when its verifier is built.
             let file = TrustFile::parse(content).unwrap_or_default();
+            if file.ignored > 0 {
+                warn!(
+                    ca_file_of = ?installed_for,
+                    count = file.ignored,
+                    "ignoring CA certificates with OpenSSL trust settings, convert them with `openssl x509`"
+                );
+            }
             all.add_cas(file.certificates);
             all.add_lists(file.lists, &installed_for);
         }
@@ -190,7 +197,7 @@ struct TrustFiles {
     ca: Option<Vec<u8>>,
     revoked: Option<Vec<u8>>,
     keyspaces: Option<KeyspaceCas>,
-    shared: Option<Vec<Arc<RevocationList>>>,
+    shared: Option<SharedRevocations>,
 }
 
 /// The result of one poll of the files.
@@ -620,8 +627,9 @@ fn build_configs(
     let keyspaces = content.keyspaces.by_keyspace.iter().map(|(name, file)| {
         let verifier = file.clone().and_then(|file| {
             let cas = TrustedCas::parse(&file).and_then(TrustedCas::require_current);
-            let verifier = cas.and_then(|cas| build_verifier(Some(name), cas, true));
-            verifier.map_err(|error| format!("{name}.pem: {error}"))
+            let describe = |error: PemError| format!("{name}.pem: {error}");
+            let cas = content.shared.exclude_unknown(cas.map_err(describe)?)?;
+            build_verifier(Some(name), cas, true).map_err(describe)
         });
         let config = verifier.and_then(|verifier| configure(Some(verifier)).map_err(|error| error.to_string()));
         let config = config.inspect_err(|reason| {

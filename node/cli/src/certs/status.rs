@@ -1,5 +1,6 @@
 //! `synod certs status`: shows what each node has loaded, and how that differs from the directory.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use admin_api::certificates::{LoadedCertificate, LoadedCertificates};
@@ -92,14 +93,43 @@ pub(super) fn run(args: &StatusArgs) -> Result<()> {
     Ok(())
 }
 
-/// Describes the revocation lists that are shorter on this node than on another member.
+/// Describes the revocation lists that are shorter on this node than on another member, or else its CAs for which
+/// another member has more revocations.
 fn find_missing_revocations(loaded: &LoadedCertificates, report: &ClusterReport) -> Vec<String> {
     let describe = |(setting, count): (&String, &usize)| {
         let all = report.nodes.values().flat_map(|one| &one.loaded);
         let most = all.filter_map(|other| other.revoked.get(setting)).max()?;
         (count < most).then(|| format!("{setting} revokes {count} certificates, but {most} on another member"))
     };
-    loaded.revoked.iter().filter_map(describe).collect()
+    let shorter = Vec::from_iter(loaded.revoked.iter().filter_map(describe));
+    if !shorter.is_empty() {
+        return shorter;
+    }
+
+    let cas = loaded.certificates.iter();
+    let cas = cas.filter(|one| one.is_trusted_ca() && one.kind != CertificateKind::Ca);
+    cas.filter_map(|ca| describe_missing_serials(ca, loaded, report))
+        .collect()
+}
+
+/// Compares the revocations of a client CA, whose list another member may have under the name of another keyspace.
+fn describe_missing_serials(
+    ca: &LoadedCertificate,
+    loaded: &LoadedCertificates,
+    report: &ClusterReport,
+) -> Option<String> {
+    // During a rotation, either key may have signed a revocation.
+    let own = BTreeSet::from_iter(loaded.revoked_serials.as_ref()?.values().flatten());
+    let members = report.nodes.values().flat_map(|one| &one.loaded);
+    let lists = members.filter_map(|other| other.revoked_serials.as_ref()?.get(&ca.key_id));
+    let missing = BTreeSet::from_iter(lists.flatten()).difference(&own).count();
+    (missing > 0).then(|| {
+        format!(
+            "{} admits {missing} certificate(s) that another member revokes: install the revocation list of {:?}",
+            ca.setting(),
+            ca.name
+        )
+    })
 }
 
 /// Returns one row for each certificate, with all its uses.

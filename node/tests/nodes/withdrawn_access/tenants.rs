@@ -36,6 +36,8 @@ pub(super) enum CaWithdrawal {
     ExpireShared,
     /// The keyspace's own revocation list is installed.
     RevokeUnderSystemd,
+    /// The revocation list of the shared CA is installed under the name of another keyspace.
+    RevokeElsewhere,
 }
 
 pub(super) struct Tenant {
@@ -213,6 +215,12 @@ impl Holder for Tenant {
             CaWithdrawal::RevokeUnderSystemd => {
                 let list = make_crl(directory, 9);
                 (0..3).for_each(|index| systemd::install(directory, &format!("cas-{index}/orders.crl"), &list));
+            }
+            CaWithdrawal::RevokeElsewhere => {
+                for index in 0..3 {
+                    let file = directory.join(format!("cas-{index}/other.crl"));
+                    fs::write(file, make_crl(directory, 9)).expect("written");
+                }
             }
             CaWithdrawal::ReplaceShared => {
                 // The new CA takes effect even while the leader cannot load its other files.

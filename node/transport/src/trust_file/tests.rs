@@ -116,6 +116,30 @@ fn an_unreadable_item_is_reported_with_its_line() {
 }
 
 #[test]
+fn the_other_sections_of_an_ordinary_bundle_are_accepted() {
+    let (pem, der) = certificate();
+    let section = |label: &str, body: &str| format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n");
+    // The settings are appended in base64, so the certificate must end without padding.
+    let mut certificates = std::iter::repeat_with(certificate);
+    let (restricted, _) = certificates.find(|(_, der)| der.len() % 3 == 0).expect("endless");
+    let body = String::from_iter(restricted.lines().filter(|line| !line.starts_with('-')));
+    let rejects_clients = "MAygCgYIKwYBBQUHAwI=";
+
+    let bundle = [
+        section("DH PARAMETERS", "MAYCARcCAQI="),
+        section("EC PARAMETERS", "BggqhkjOPQMBBw=="),
+        section(
+            "EC PRIVATE KEY",
+            "Proc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nMIHj",
+        ),
+        section("TRUSTED CERTIFICATE", &(body + rejects_clients)),
+        pem.replace("CERTIFICATE", "TRUSTED CERTIFICATE"),
+    ];
+    let file = TrustFile::parse(bundle.concat().as_bytes()).expect("a bundle");
+    assert_eq!((file.certificates, file.ignored), (vec![der.into()], 1));
+}
+
+#[test]
 fn a_certificate_that_is_commented_out_is_not_trusted() {
     let ((disabled, _), (pem, der)) = (certificate(), certificate());
     let every_line = String::from_iter(disabled.lines().flat_map(|line| ["# ", line, "\n"]));

@@ -1,6 +1,6 @@
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyIdMethod, KeyPair, RevokedCertParams, SerialNumber, date_time_ymd,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, DnValue, ExtendedKeyUsagePurpose,
+    IsCa, Issuer, KeyIdMethod, KeyPair, RevokedCertParams, SerialNumber, date_time_ymd,
 };
 use rustls::sign::{CertifiedKey, Signer, SigningKey, SingleCertAndKey};
 use rustls::{
@@ -199,6 +199,11 @@ impl TestCertificate {
 
 /// Returns a list of `issuer` with the serial number of `certificate`.
 fn revoke(issuer: &Issuer<'_, KeyPair>, certificate: &CertificateDer<'_>) -> RevocationList {
+    let der = revoke_in_der(issuer, certificate);
+    pem::revocation_lists(&der).expect("a list").remove(0)
+}
+
+fn revoke_in_der(issuer: &Issuer<'_, KeyPair>, certificate: &CertificateDer<'_>) -> Vec<u8> {
     let certificate = parse_certificate(certificate).expect("a certificate");
     let params = CertificateRevocationListParams {
         this_update: date_time_ymd(2020, 1, 1),
@@ -213,8 +218,7 @@ fn revoke(issuer: &Issuer<'_, KeyPair>, certificate: &CertificateDer<'_>) -> Rev
         }],
         key_identifier_method: KeyIdMethod::Sha256,
     };
-    let list = params.signed_by(issuer).expect("signed");
-    pem::revocation_lists(list.der()).expect("a list").remove(0)
+    params.signed_by(issuer).expect("signed").der().to_vec()
 }
 
 /// Runs a handshake for a client with `chain`, against a server with these trusted and revoked certificates.
@@ -347,6 +351,49 @@ fn a_list_applies_to_its_ca_wherever_it_is_installed_and_not_to_a_namesake() {
             assert_eq!(result.is_err(), is_installed, "{place:?}");
         }
     }
+}
+
+/// Verifies a client of `ca` at a node that has this list only for other clients.
+fn verify_with_shared_list(client: &TestCertificate, ca: &TestCertificate, der: &[u8]) -> Result<(), Error> {
+    let mut revocations = Revocations::default();
+    revocations.add_lists(pem::revocation_lists(der).expect("a list"), &InstalledFor::Others);
+    verify_with(&[client], &[ca], revocations)
+}
+
+#[test]
+fn a_list_with_an_unsupported_signature_applies_to_the_ca_that_it_identifies() {
+    // The encoded OID of ECDSA with SHA-2, without the last byte, which selects the digest.
+    const ECDSA: &[u8] = &[0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03];
+    const SHA_512: u8 = 0x04;
+    let [ca, namesake] = [(); 2].map(|()| TestCertificate::new("ca", CA, None));
+    let client = TestCertificate::new("client", IsCa::NoCa, Some(&ca));
+    for (signer, expected) in [(&ca, Err(CertificateError::Revoked.into())), (&namesake, Ok(()))] {
+        let mut der = revoke_in_der(&signer.issuer, &client.certificate);
+        for index in ECDSA.len()..der.len() {
+            if der[..index].ends_with(ECDSA) {
+                der[index] = SHA_512;
+            }
+        }
+        let list = pem::revocation_lists(&der).expect("a list").remove(0);
+        assert!(!list.is_signed_by(&parse_certificate(&signer.certificate).expect("a CA")));
+        assert_eq!(verify_with_shared_list(&client, &ca, &der), expected);
+    }
+}
+
+#[test]
+fn a_list_applies_however_it_encodes_the_name_of_its_ca() {
+    let ca = TestCertificate::new("ca", CA, None);
+    let client = TestCertificate::new("client", IsCa::NoCa, Some(&ca));
+    let mut params = CertificateParams::default();
+    let name = DnValue::PrintableString("ca".try_into().expect("ASCII"));
+    params.distinguished_name.push(DnType::CommonName, name);
+    let key = KeyPair::try_from(ca.issuer.key().serialize_der()).expect("a key");
+
+    let der = revoke_in_der(&Issuer::new(params, key), &client.certificate);
+    let list = pem::revocation_lists(&der).expect("a list").remove(0);
+    assert_ne!(list.issuer, client.revocation.issuer);
+    let result = verify_with_shared_list(&client, &ca, &der);
+    assert_eq!(result, Err(CertificateError::Revoked.into()));
 }
 
 #[test]

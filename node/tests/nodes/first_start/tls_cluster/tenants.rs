@@ -148,6 +148,14 @@ fn certs_status_names_a_member_that_lacks_a_revocation() {
     );
     install("n2");
     shop.await_output(STATUS, 0, "All members have loaded");
+
+    // n2 trusts the CA only under another name.
+    shop.shell("cd shop/n2/certificates/keyspaces; mv orders.pem copy.pem; rm orders.crl");
+    shop.await_output(
+        STATUS,
+        1,
+        "n2: client_tls.keyspace_ca_dir/copy.pem admits 1 certificate(s)",
+    );
 }
 
 #[test]
@@ -162,10 +170,8 @@ fn a_revocation_holds_wherever_its_ca_is_trusted_and_an_unusable_list_is_reporte
         "printf %s \"$(cat shop/ca/ca.pem)\" \"$(cat orders/ca.pem)\" >both.pem; \
          for name in orders copy; do cp both.pem shop/n1/certificates/keyspaces/$name.pem; done",
     );
-    let _node = shop.start(
-        0,
-        " --set http_tls.trusted_ca_file=both.pem --set http_tls.client_cert_auth=false",
-    );
+    let settings = " --set http_tls.trusted_ca_file=both.pem --set http_tls.client_cert_auth=false";
+    let node = shop.start(0, settings);
     shop.await_voters(0, 1);
     let endpoint = shop.field(0, "admin_endpoint");
     let admin = format!("--endpoints {endpoint} --cacert shop/ca/ca.pem --timeout 20s");
@@ -211,8 +217,24 @@ fn a_revocation_holds_wherever_its_ca_is_trusted_and_an_unusable_list_is_reporte
     await_closed(json!(["orders"]));
     shop.await_output(STATUS, 1, "orders.crl: line ");
     assert_eq!([accepts("app"), accepts("leaked")], [[true; 2], [false; 2]]);
+    shop.shell("cp orders/ca.pem shop/n1/certificates/keyspaces/orders.crl");
+    shop.await_output(STATUS, 1, "orders.crl: it holds no revocation list");
+    assert!(!shop.put_into("copy", "orders/client-leaked"));
+
+    // After a restart, the revocations are unknown. The copy then trusts only the CA that `orders` does not have.
+    drop(node);
+    shop.shell("cp orders/ca.pem shop/n1/certificates/keyspaces/orders.pem");
+    shop.run("synod certs client --dir shop --name other --offline");
+    let _node = shop.start(0, settings);
+    until("the client of the other CA is accepted", || {
+        shop.put_into("copy", "shop/ca/client-other").then_some(())
+    });
+    assert!(!shop.put_into("copy", "orders/client-leaked"));
 
     shop.shell(install);
+    until("the client is accepted again", || {
+        (accepts("app") == [true; 2]).then_some(())
+    });
     await_closed(json!([]));
     shop.await_output(STATUS, 0, "All members have loaded");
 }
@@ -227,7 +249,11 @@ fn settings_check_names_the_unusable_files_of_tenants() {
         "cd shop/n1/certificates/keyspaces; : >empty.pem; cp good.pem misnamed.crt; cp good.pem list.pem; : >list.crl",
     );
     let found = warnings();
-    for (index, file) in ["empty.pem", "list.crl", "misnamed.crt"].into_iter().enumerate() {
+    let same_ca = "good are rejected: the revocation list of its CA";
+    for (index, file) in ["empty.pem", same_ca, "list.crl", "misnamed.crt"]
+        .into_iter()
+        .enumerate()
+    {
         assert!(
             found[index].as_str().is_some_and(|text| text.contains(file)),
             "{file}: {found}"
