@@ -27,6 +27,24 @@ impl Tree {
         let roots = [self.root + 1, self.root + (1 << levels)];
         (levels > 0).then(|| roots.map(|root| Tree { root, levels }))
     }
+
+    /// Returns whether `nodes` contain a path from the root to a leaf, or its replacement.
+    fn has_path(&self, nodes: NodeSet) -> bool {
+        match self.subtrees() {
+            None => nodes.contains(self.root),
+            Some(subtrees) if nodes.contains(self.root) => subtrees.iter().any(|tree| tree.has_path(nodes)),
+            Some(subtrees) => subtrees.iter().all(|tree| tree.has_path(nodes)),
+        }
+    }
+
+    /// Returns the same condition as thresholds: two of the root, the left subtree and the right subtree.
+    fn to_rule(&self) -> Rule {
+        let root = Rule::Node(self.root);
+        match self.subtrees() {
+            None => root,
+            Some([left, right]) => Rule::at_least(2, [root, left.to_rule(), right.to_rule()]),
+        }
+    }
 }
 
 // Any two quorums of a tree intersect, so both phases use the same ones.
@@ -36,21 +54,12 @@ impl QuorumSystem for Tree {
         (self.root..self.root + size).collect()
     }
 
-    fn is_quorum(&self, phase: Phase, acks: NodeSet) -> bool {
-        match self.subtrees() {
-            None => acks.contains(self.root),
-            Some(subtrees) if acks.contains(self.root) => subtrees.iter().any(|tree| tree.is_quorum(phase, acks)),
-            Some(subtrees) => subtrees.iter().all(|tree| tree.is_quorum(phase, acks)),
-        }
+    fn is_quorum(&self, _: Phase, acks: NodeSet) -> bool {
+        self.has_path(acks)
     }
 
-    fn rule(&self, phase: Phase) -> Cow<'_, Rule> {
-        let root = Rule::Node(self.root);
-        let Some(subtrees) = self.subtrees() else {
-            return Cow::Owned(root);
-        };
-        let [left, right] = subtrees.map(|tree| tree.rule(phase).into_owned());
-        Cow::Owned(Rule::at_least(2, [root, left, right]))
+    fn rule(&self, _: Phase) -> Cow<'_, Rule> {
+        Cow::Owned(self.to_rule())
     }
 }
 
