@@ -131,6 +131,8 @@ paxos::mutants! {
     RecoverySealUnchecked = "recovery-seal-unchecked", "R13";
     /// The survivors keep exchanging messages with the lost nodes.
     RecoveryUnfenced = "recovery-unfenced", "R14";
+    /// A node acts on a recovery although its side has removed or replaced all the survivors.
+    AbandonedRecoveryApplies = "abandoned-recovery-applies", "R14";
     /// A repeated recovery does not inherit the possible loss of an unfinished one.
     RecoveryForgetsLoss = "recovery-forgets-loss", "R15";
     /// A repeated rejoin restores the earlier quorum system again.

@@ -13,11 +13,14 @@
 //! | `survey` | the reports of all survivors, and what follows for each log (R15, R17, R18) |
 //! | `coordinator` | the rounds of one attempt (R13, R16) |
 //! | `participant`, `record` | a survivor's state, and the fence (R13, R14) |
+//! | `abandonment` | the recoveries that a node ignores (R14) |
+//! | `missing_replicas` | the keyspaces that must be restored |
 //! | `members` | the configurations without the lost nodes, and with their new disks |
 //! | `space` | whether the survivors have the disk space to finish |
 //! | `changes`, `rejoin`, `progress` | what a recovery has changed, and how a rejoin undoes that (R21) |
 //! | `error`, `encoded` | errors, and the serialization of the core's types |
 
+mod abandonment;
 mod changes;
 mod coordinator;
 mod encoded;
@@ -27,6 +30,7 @@ mod history;
 mod installation;
 mod members;
 mod merge;
+mod missing_replicas;
 mod participant;
 mod plan;
 mod progress;
@@ -39,6 +43,7 @@ mod survey;
 #[cfg(test)]
 mod tests;
 
+pub use abandonment::RecordRecipient;
 pub use changes::LogChanges;
 pub use coordinator::{Coordinator, RecoveryOrder, RecoveryOutcome, Request, Step};
 pub use error::{RecoveryError, SupersededError};
@@ -47,6 +52,7 @@ pub use history::ConfigurationHistory;
 pub use installation::{Installation, SlotSource};
 pub use members::{demote_lost, follow_demotions, readmit};
 pub use merge::{LogMerge, LossVerdict};
+pub use missing_replicas::{lacks_replicas, restore_advice};
 pub use participant::{Participant, PeerRecordEffect};
 pub use progress::{LogProgress, RejoinProgress};
 pub use record::{KeyspaceLabel, KeyspaceVerdict, LogRecord, LostNode, RecoveryPhase, RecoveryRecord, RecoveryRisk};

@@ -133,8 +133,8 @@ impl Participant {
         }
     }
 
-    /// R14: handles the record of a peer in the same cluster. `disk` is this node's identity in `default`, and
-    /// `is_empty` tells whether that disk has never taken part in a log.
+    /// R14: handles a record that this node [accepts](super::RecordRecipient::accepts). `disk` is its identity in
+    /// `default`, and `is_empty` tells whether that disk has never taken part in a log.
     pub fn on_peer_record(&mut self, peer: &RecoveryRecord, disk: MemberId, is_empty: bool) -> PeerRecordEffect {
         self.add_progress(peer.id(), &peer.progress);
         if self.advance(peer.id(), peer.phase).is_ok() || self.record().is_some_and(|own| own.descends_from(Some(peer)))

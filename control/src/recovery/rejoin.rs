@@ -15,6 +15,7 @@ use super::changes::voters;
 use super::members::majority_of;
 use super::progress::LogProgress;
 use super::record::{KeyspaceVerdict, RecoveryPhase, RecoveryRecord};
+use crate::fatal_failures::{Effect, fatal_units};
 use crate::mutant::{ControlMutant, mutated};
 use crate::system_chooser::{MemberFitError, SystemChooser};
 use crate::view::{ClusterView, LogView};
@@ -203,7 +204,10 @@ impl RecoveryRecord {
             return None;
         }
 
-        let region = target.hazards_of(FailureDomain::Region).into_iter().next()?.unit.name;
+        let region = fatal_units(target, FailureDomain::Region, Effect::LosesWrites)
+            .into_iter()
+            .next()?
+            .name;
         let votes_elsewhere = |member: &Member| member.role.votes() && member.region != region;
         if !target.members().iter().any(votes_elsewhere) {
             return None;

@@ -1,5 +1,6 @@
 //! Tests of what the simulator, with its single log, does not reach.
 
+mod abandonment;
 mod attempts;
 mod evidence;
 mod rejoin;

@@ -16,10 +16,14 @@ use crate::abstention::Abstention;
 use crate::full_disks::FullDisks;
 use crate::links::{Capability, Reachability};
 use crate::mutant::{ControlMutant, mutated};
+use crate::recovery::lacks_replicas;
 use crate::view::DEFAULT_KEYSPACE;
 
 /// The cause of [`Reason::NoSpace`] if full disks have raised the alarm, and not the size of the store.
 pub const DISKS_FULL: &str = "the disks are full";
+
+/// The cause of [`Reason::NoQuorum`] if the disks of all members were replaced, so that only a restore helps.
+pub const NO_REPLICA: &str = "no replica remains";
 
 /// M7: judges every keyspace, and the cluster by the weakest of them.
 #[must_use]
@@ -389,6 +393,12 @@ impl<'a> ObservedLog<'a> {
             } else {
                 reason.to_string()
             });
+            return causes;
+        }
+
+        let row = self.log.row.as_ref().filter(|_| self.report.is_none());
+        if row.is_some_and(|row| lacks_replicas(row, &self.observation.members)) {
+            causes.others.insert(NO_REPLICA.to_owned());
             return causes;
         }
 

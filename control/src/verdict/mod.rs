@@ -28,7 +28,7 @@ pub use absence::AbsentMember;
 pub use consistency::Consistency;
 pub use expiry::{CertificateInfo, CertificateKind, ExpiryLevel};
 pub use fenced::{FencedData, FencedMember, FencedReport, FencedReports};
-pub use judge::{DISKS_FULL, judge};
+pub use judge::{DISKS_FULL, NO_REPLICA, judge};
 pub use links::LinkVerdict;
 pub use observation::{LeaderFault, LogObservation, Observation, ReplicaReport};
 pub use residency::Residency;

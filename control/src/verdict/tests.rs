@@ -222,6 +222,18 @@ fn replaced_and_removed_disks_do_not_count() {
 }
 
 #[test]
+fn a_keyspace_has_no_replica_once_its_last_disk_is_replaced() {
+    let mut observation = cluster(1);
+    observation.logs[1].report = None;
+    observation.members.remove(4);
+    let causes = [2, 3].map(|index| {
+        observation.members[index].incarnation = Incarnation(2);
+        verdict(&observation).keyspaces[1].cause.as_deref() == Some(NO_REPLICA)
+    });
+    assert_eq!(causes, [false, true]);
+}
+
+#[test]
 fn a_simulated_failure_needs_an_election_only_if_it_includes_the_leader() {
     let mut observation = cluster(1);
     *first_report(&mut observation) = report(&configuration("counts 5/2", &ALL));

@@ -102,7 +102,8 @@ pub struct RejoinResponse {
     /// At the end: a sentence for each role and quorum system that differs from the one before the recovery.
     #[serde(default)]
     pub kept: Vec<String>,
-    /// At the end: a sentence for each keyspace with a new quorum system in which one region can commit alone.
+    /// A warning for each keyspace that must be restored. At the end, also for each one with a new quorum system in
+    /// which one region can commit alone.
     #[serde(default)]
     pub risks: Vec<String>,
 }

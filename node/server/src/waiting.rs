@@ -1,8 +1,10 @@
 //! The peer port and the admin port of a node that runs no log yet: it waits to bootstrap or to join, or it is fenced.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin_api::FailureBody;
+use api::DefaultKeyspaceResolver;
 use api::listen::{self, AcceptedConnection, Port, PortTls};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
@@ -102,6 +104,9 @@ impl WaitingPage {
             )
         };
         let (_never, stop) = watch::channel(false);
+        if let Some(tls) = port.tls.clone() {
+            tokio::spawn(tls.reload_on_change("http", Arc::new(DefaultKeyspaceResolver), |_, _| {}, stop.clone()));
+        }
         listen::accept(port, stop, serve).await;
         FatalError("the admin port has closed".to_owned())
     }

@@ -1,13 +1,27 @@
 //! The state of a recovery from a lost quorum, and the command that comes next.
 
+use std::time::Duration;
+
 use control::recovery::{RecoveryPhase, RecoveryRecord};
 use control::verdict::{Reason, Verdict};
 use serde::{Deserialize, Serialize};
 
-use super::{ConnectionErrorStatus, NodeStatus};
+use super::{ConnectionErrorStatus, NodeStatus, RejectionStatus};
 
 /// The start of the advice in an outage. Commands recognise it, also from other releases, so it must not change.
 const OUTAGE_ADVICE: &str = "If the nodes that are down will not return soon, see what a recovery would lose";
+
+/// A part of the warning about a lost node that is not fenced. Commands recognise it too.
+const SPLIT_BRAIN: &str = "(split brain)";
+
+/// How long a lost node may run in another generation without that warning. It needs a moment to learn of the recovery.
+const FENCE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns whether a verdict's advice is the warning that a lost node runs, and is not fenced.
+#[must_use]
+pub fn warns_of_split_brain(advice: &str) -> bool {
+    advice.contains(SPLIT_BRAIN)
+}
 
 /// Returns whether a verdict's advice mentions the start of a recovery.
 #[must_use]
@@ -87,13 +101,8 @@ impl NodeStatus {
         let unrestored = self.recovery.as_ref().map_or(&[][..], |recovery| &recovery.unrestored);
         // The last steps of a rejoin may be left although all nodes have their roles.
         let names = self.abbreviate(if unrestored.is_empty() { lost } else { unrestored });
-        let unfenced = self.members.iter().find(|member| {
-            lost.contains(&member.name)
-                && member
-                    .rejection
-                    .as_ref()
-                    .is_some_and(|rejection| rejection.reason == "wrong_cluster")
-        });
+        let mut returned = self.members.iter().filter(|member| lost.contains(&member.name));
+        let unfenced = returned.find(|member| member.rejection.as_ref().is_some_and(shows_missing_fence));
         if self.recovery.as_ref().is_some_and(|recovery| !recovery.finished) {
             let names = self.abbreviate(excluded);
             Some(format!(
@@ -101,7 +110,8 @@ impl NodeStatus {
             ))
         } else if let Some(member) = unfenced {
             Some(format!(
-                "WARNING: {} runs, and is not fenced. If this lasts, stop it: it was recovered separately (split brain), or needs an upgrade",
+                "WARNING: {} runs, and is not fenced {SPLIT_BRAIN}. Stop one side: that node was recovered separately, \
+                 has removed or replaced the survivors, or needs an upgrade",
                 member.name
             ))
         } else if lacks_quorum && verdict.down.iter().any(|name| !excluded.contains(name)) {
@@ -130,5 +140,28 @@ impl NodeStatus {
             }
         }
         parts.join(",")
+    }
+}
+
+/// A fenced node rejects no connection, but the last rejection before its fence is reported until the next attempt.
+fn shows_missing_fence(rejection: &RejectionStatus) -> bool {
+    rejection.reason == "wrong_cluster" && rejection.duration >= FENCE_TIMEOUT
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lasting_mismatch_shows_a_missing_fence() {
+        let rejections = [("wrong_cluster", 0), ("wrong_cluster", 5), ("expired", 5)];
+        let warns = rejections.map(|(reason, seconds)| {
+            shows_missing_fence(&RejectionStatus {
+                reason: reason.to_owned(),
+                message: String::new(),
+                duration: Duration::from_secs(seconds),
+            })
+        });
+        assert_eq!(warns, [false, true, false]);
     }
 }

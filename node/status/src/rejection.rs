@@ -1,5 +1,7 @@
 //! Why a member that runs cannot be connected to.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 /// The rejection, by either side, of this node's last attempt to connect to a member.
@@ -9,6 +11,9 @@ pub struct RejectionStatus {
     pub reason: String,
     /// The error, as this node logs it.
     pub message: String,
+    /// The time from the first to the last of the consecutive attempts with this result.
+    #[serde(skip)]
+    pub duration: Duration,
 }
 
 impl RejectionStatus {

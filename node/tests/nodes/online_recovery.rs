@@ -1,6 +1,7 @@
 //! `synod recover --lost` and `--rejoin` on running nodes.
 
 mod abandoned_archive;
+mod edges;
 mod evidence;
 mod rejoin;
 mod repeats;
@@ -188,8 +189,14 @@ async fn a_partitioned_home_is_fenced_and_its_writes_are_exported() {
     links.iter().for_each(|(from, to)| relay.heal(*from, *to));
     await_fenced(&cluster, 0).await;
     await_fenced(&cluster, 1).await;
-    run(&cluster, "recover --rejoin dc1 --yes --wait 60s").await;
+    let output = run(&cluster, "recover --rejoin dc1 --yes --wait 60s").await;
+    let remedy = "No replica of placed remains, so it must be restored";
+    assert!(output.contains(remedy), "{output}");
     await_complete(&cluster).await;
+    let status = run_until(&cluster, &["status"], remedy).await;
+    assert!(!status.contains("member replace"), "{status}");
+    let listing = format!("keyspace list --endpoints 127.0.0.1:{}", cluster.members[0].http);
+    run_until(&cluster, &words(&listing), remedy).await;
     assert_eq!(quorum_systems(&cluster).await[..2], systems);
     let keys = Vec::from_iter(cluster.await_agreement().await.into_iter().map(|(key, ..)| key));
     assert_eq!(keys, [&b"after"[..], b"before"]);
@@ -322,5 +329,6 @@ async fn two_sides_that_were_both_recovered_report_it() {
         };
         cluster.until("the verdict has a warning", warning).await;
     }
+    assert_refused(&cluster, "status --check", "split brain").await;
     assert_refused(&cluster, "recover --rejoin n2 --yes", "split brain").await;
 }

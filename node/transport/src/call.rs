@@ -116,7 +116,7 @@ impl PeerCallError {
 }
 
 impl Transport {
-    /// Starts accepting calls, and returns the channel that receives them. Until then, calls are rejected.
+    /// Starts accepting calls, and returns the channel that receives them. Without it, calls are rejected.
     pub fn accept_calls(&self) -> mpsc::Receiver<IncomingCall> {
         let (sender, calls) = mpsc::channel(MAX_QUEUED_CALLS);
         self.shared.calls.send_replace(Some(sender));
@@ -203,7 +203,10 @@ pub(super) fn is_call(connection: &Connection) -> bool {
 pub(super) async fn serve(shared: Arc<SharedState>, connection: Connection, from: NodeCertificate) {
     let exchange = async {
         let calls = shared.calls.borrow().clone();
-        let calls = calls.ok_or(PeerCallError::Starting)?;
+        // A node with an empty disk accepts calls only while it waits to bootstrap.
+        let calls = calls
+            .filter(|calls| !calls.is_closed())
+            .ok_or(PeerCallError::Starting)?;
         let place = calls.try_reserve_owned().map_err(|_full| PeerCallError::Busy)?;
         let question = timeout(CALL_STEP_TIMEOUT, receive(&connection))
             .await

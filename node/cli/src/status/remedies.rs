@@ -2,7 +2,8 @@
 
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
-use control::verdict::{AbsentMember, DISKS_FULL, KeyspaceVerdict, Reason, State, Verdict};
+use control::recovery::restore_advice;
+use control::verdict::{AbsentMember, DISKS_FULL, KeyspaceVerdict, NO_REPLICA, Reason, State, Verdict};
 use settings::keyspace::DEFAULT;
 use status::Abstention;
 
@@ -10,7 +11,8 @@ use status::Abstention;
 pub(super) fn summary(live: &ClusterStatus, now: &Availability, verdict: &Verdict) -> String {
     let keyspaces = verdict.keyspaces.iter().flat_map(|keyspace| {
         let lines = [for_closed(keyspace), for_mismatch(keyspace)].into_iter().flatten();
-        lines.chain(absent(keyspace).filter_map(|member| for_abstention(&keyspace.name, member)))
+        let repairable = absent(keyspace).filter(|_| keyspace.cause.as_deref() != Some(NO_REPLICA));
+        lines.chain(repairable.filter_map(|member| for_abstention(&keyspace.name, member)))
     });
     let members = verdict.keyspace(DEFAULT).into_iter().flat_map(absent);
     let down = members.filter_map(|member| for_down(live, now, verdict, member));
@@ -22,7 +24,7 @@ fn absent(keyspace: &KeyspaceVerdict) -> impl Iterator<Item = &AbsentMember> {
     keyspace.absent.iter().flatten()
 }
 
-/// Returns the remedy for a keyspace that has its quorum, but rejects writes.
+/// Returns the remedy for a keyspace that has its quorum but rejects writes, or that has no replica.
 fn for_closed(keyspace: &KeyspaceVerdict) -> Option<String> {
     let name = &keyspace.name;
     let erase = |purpose: &str| match name.as_str() {
@@ -30,6 +32,7 @@ fn for_closed(keyspace: &KeyspaceVerdict) -> Option<String> {
         _ => format!(". To {purpose}: synod keyspace delete {name}"),
     };
     Some(match keyspace.reason? {
+        Reason::NoQuorum if keyspace.cause.as_deref() == Some(NO_REPLICA) => restore_advice(name),
         Reason::NoSpace if keyspace.cause.as_deref() != Some(DISKS_FULL) => format!(
             "If {name} has reached its size limit, raise that: synod keyspace limit {name} --size-limit SIZE. \
              Otherwise delete keys, compact, defragment, and run `etcdctl alarm disarm`"

@@ -154,7 +154,7 @@ fn count_worse(rows: &[KeyspaceSummary], health: KeyspaceHealth, fault: &str) ->
     }
 }
 
-/// Checks that every keyspace works and has no diverged replica, or the one with this name.
+/// Checks that every keyspace works and has no diverged replica, or the one with this name. A split brain fails too.
 pub(super) fn check(verdict: Result<Verdict, VerdictError>, name: Option<&str>) -> Result<()> {
     let verdict = verdict.map_err(|error| anyhow!("it is unknown whether writes work: {error}"))?;
     let verdict = match name {
@@ -170,6 +170,8 @@ pub(super) fn check(verdict: Result<Verdict, VerdictError>, name: Option<&str>) 
     ensure!(verdict.state == State::Working && all_work, "{}", verdict.summary);
     let diverged = Vec::from_iter(describe_diverged(&verdict));
     ensure!(diverged.is_empty(), "{}", diverged.join("; "));
+    let advice = verdict.recovery_advice.as_deref().unwrap_or_default();
+    ensure!(!status::warns_of_split_brain(advice), "{advice}");
     let closed = Vec::from_iter(describe_closed(&verdict));
     ensure!(closed.is_empty(), "{}", closed.join("; "));
     Ok(())

@@ -142,7 +142,7 @@ pub fn rejoin(request: &RejoinRequest) -> Call<RejoinResponse> {
     Call::new(
         "POST",
         recovery::REJOIN_PATH,
-        RetryPolicy::For(REJOIN_TIMEOUT),
+        RetryPolicy::EachEndpoint,
         "online recovery",
     )
     .with_body(request)

@@ -192,7 +192,7 @@ impl ClusterStatus {
             joined.collect()
         });
         for (endpoint, status) in found {
-            if self.nodes.iter().all(|(_, known)| known.node != status.node) {
+            if self.nodes.iter().all(|(_, known)| known.node != status.node) && !self.has_diverged(&status) {
                 self.nodes.push((endpoint, status));
             }
         }
@@ -200,6 +200,15 @@ impl ClusterStatus {
         if let Ok((newest, from)) = newest(&self.nodes) {
             (self.newest, self.newest_from) = (newest, from);
         }
+    }
+
+    /// Returns whether a node runs on a disk that this cluster has replaced, but is still a member in a configuration
+    /// that is no older. Such a node is left over from an abandoned recovery.
+    fn has_diverged(&self, status: &NodeStatus) -> bool {
+        let own = status.newest_members().iter().find(|member| member.node == status.node);
+        let disks = own.zip(self.newest.member(status.node));
+        let epoch = status.newest().map(|newest| newest.configuration.epoch);
+        epoch >= Some(self.newest.epoch()) && disks.is_some_and(|(own, current)| own.incarnation < current.incarnation)
     }
 
     /// Returns the likely endpoints of the members that have not responded.

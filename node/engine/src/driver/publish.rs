@@ -375,6 +375,9 @@ impl StatusPublisher {
                 rejection: transport.rejection(member.node).map(|rejection| RejectionStatus {
                     reason: rejection.cause().to_owned(),
                     message: rejection.to_string(),
+                    duration: transport
+                        .dial_failure(member.node)
+                        .map_or(Duration::ZERO, |it| it.duration()),
                 }),
                 connection_error: transport
                     .dial_failure(member.node)

@@ -151,6 +151,17 @@ impl CallClient {
         self.call_within(peer, call, C::TIMEOUT).await
     }
 
+    /// Returns the nodes that have just tried to open a link to this one, with the addresses that they came from.
+    pub(crate) fn inbound_peers(&self) -> Vec<PeerAddress> {
+        self.transport.inbound_peers()
+    }
+
+    /// Like [`CallClient::call`], but only at the given address, even if a link leads to a node with that number.
+    pub(crate) async fn call_directly<C: Call>(&self, peer: &PeerAddress, call: C) -> Result<C::Response, CallError> {
+        let path = CallPath::GivenAddressDirectly;
+        C::parse_response(self.send(path, peer, call.into_request(), C::TIMEOUT).await?)
+    }
+
     /// Like [`CallClient::call`], for a caller that cannot wait as long as the call allows.
     pub(crate) async fn call_within<C: Call>(
         &self,

@@ -47,6 +47,9 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(45);
 /// Begins the reason with which a node declines a call that it does not know. Released builds send this text too.
 pub(crate) const UNKNOWN_CALL: &str = "that node cannot decode the request";
 
+/// The reason with which a node declines calls while it waits to bootstrap. Released builds send this text too.
+pub(crate) const WAITING_TO_BOOTSTRAP: &str = "that node is waiting for the cluster to bootstrap";
+
 /// A request with the type of its response. The table below implements it for each call.
 pub(crate) trait Call: Clone + Send + 'static {
     type Response: Send + 'static;

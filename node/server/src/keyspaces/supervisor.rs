@@ -12,6 +12,7 @@ use std::time::Duration;
 use api::probes::has_started;
 use base::audit::{Event, Outcome};
 use bytes::Bytes;
+use control::recovery::{lacks_replicas, restore_advice};
 use control::replicas::{
     LocalReplica, ReplicaAction, ReplicaController, ReplicaTimings, ReplicaView, RunningReplica, opens_at_start,
 };
@@ -376,7 +377,13 @@ impl KeyspaceSupervisor {
         match block_in_place(|| data_dir::find(settings, &mut self.roster, keyspace, disk, is_trusted, admit)) {
             Ok(record) => self.start_keyspace(record),
             Err(reason) => {
-                let reason = self.placed_elsewhere(keyspace).unwrap_or(reason);
+                let cluster = self.shared.default.requests.status();
+                let reason = match reason {
+                    UnservedReason::Failed(_) if lacks_replicas(keyspace, cluster.newest_members()) => {
+                        UnservedReason::Failed(restore_advice(&keyspace.name))
+                    }
+                    reason => self.placed_elsewhere(keyspace).unwrap_or(reason),
+                };
                 self.shared.directory.set_unserved(&keyspace.name, reason);
             }
         }

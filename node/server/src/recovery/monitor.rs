@@ -1,4 +1,6 @@
 //! R14: asks the peers for a recovery that this node has missed, or whose end it has missed.
+//!
+//! The peers are the known members and the nodes that connect, because all present members may have joined later.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -6,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::failure::{FatalError, during};
-use control::recovery::{PeerRecordEffect, RecoveryPhase, RecoveryRecord, RejoinProgress};
+use control::recovery::{PeerRecordEffect, RecordRecipient, RecoveryPhase, RecoveryRecord, RejoinProgress};
 use paxos::{Ballot, MemberId, Slot};
-use quorum::{Configuration, Member, NodeId};
+use quorum::{Configuration, NodeId};
 use settings::Settings;
 use status::NodeStatus;
 use tokio::sync::watch;
@@ -70,6 +72,7 @@ impl GenerationMonitor {
             .await;
         // A round does not wait for the one before, so that peers that are down cannot delay the fence.
         let (mut calls, mut pending, mut next_round) = (JoinSet::new(), BTreeSet::new(), Instant::now());
+        let mut ignored = BTreeSet::new();
         loop {
             let interval = match changes.borrow_and_update().record() {
                 Some(record) if record.phase == RecoveryPhase::Installing => Duration::ZERO,
@@ -83,15 +86,16 @@ impl GenerationMonitor {
             tokio::select! {
                 () = is_due => {
                     next_round = Instant::now() + MIN_INTERVAL;
-                    for peer in self.logs.caller.peers(&self.members()) {
-                        if pending.insert(peer.node) {
-                            calls.spawn(fetch_record(self.logs.caller.clone(), peer));
+                    for (peer, is_member) in self.list_peers() {
+                        if pending.insert((peer.node, peer.address.clone())) {
+                            calls.spawn(fetch_record(self.logs.caller.clone(), peer, is_member));
                         }
                     }
                 }
                 Some(Ok((peer, record))) = calls.join_next() => {
-                    pending.remove(&peer);
-                    if let Some(record) = record && let Err(error) = self.apply(peer, record).await {
+                    pending.remove(&(peer.node, peer.address));
+                    let Some(record) = record else { continue };
+                    if let Err(error) = self.apply(peer.node, *record, &mut ignored).await {
                         return error;
                     }
                 }
@@ -100,15 +104,28 @@ impl GenerationMonitor {
         }
     }
 
-    /// Acts on a peer's record. Fails if this node is fenced, but cannot restart as such.
-    async fn apply(&self, peer: NodeId, record: Box<RecoveryRecord>) -> Result<(), FatalError> {
-        if record.cluster_id != self.logs.cluster_id.0 {
+    /// Acts on a peer's record. Fails if this node is fenced, but cannot restart as such. `ignored` has the peers whose
+    /// records the log has reported as ignored.
+    async fn apply(
+        &self,
+        peer: NodeId,
+        record: RecoveryRecord,
+        ignored: &mut BTreeSet<NodeId>,
+    ) -> Result<(), FatalError> {
+        let Some(cluster) = self.cluster().filter(|_| record.cluster_id == self.logs.cluster_id.0) else {
             return Ok(());
-        }
-        match self.compare(&record).await {
-            Ok(PeerRecordEffect::Continue) => {}
-            Ok(PeerRecordEffect::Fenced) => return Err(fenced::enter(&self.settings, *record)),
-            Ok(PeerRecordEffect::Diverged) => error!(
+        };
+        match self.compare(&cluster, peer, &record).await {
+            Ok(None) if ignored.insert(peer) => warn!(
+                %peer,
+                recovery = record.name(),
+                "ignoring a peer's recovery, which this side has not continued. If it was abandoned, stop that node"
+            ),
+            Ok(None | Some(PeerRecordEffect::Continue)) => {}
+            Ok(Some(PeerRecordEffect::Fenced)) => {
+                return Err(fenced::enter(&self.settings, record.received_from(peer, &cluster)));
+            }
+            Ok(Some(PeerRecordEffect::Diverged)) => error!(
                 %peer,
                 "split brain: this node and its peer were recovered separately. Choose one side, stop the other, and replace its disks"
             ),
@@ -187,10 +204,27 @@ impl GenerationMonitor {
         }
     }
 
-    async fn compare(&self, peer: &RecoveryRecord) -> Result<PeerRecordEffect, FatalError> {
+    /// Returns `None` if the record of `sender` does not apply to this node.
+    async fn compare(
+        &self,
+        cluster: &Configuration,
+        sender: NodeId,
+        peer: &RecoveryRecord,
+    ) -> Result<Option<PeerRecordEffect>, FatalError> {
         let (guard, is_empty) = (self.state.lock().await, self.is_disk_empty()?);
+        let own = self.state.record();
+        let recipient = RecordRecipient {
+            disk: self.me,
+            is_empty,
+            cluster,
+            record: own.as_ref(),
+        };
+        if !recipient.accepts(peer, sender) {
+            return Ok(None);
+        }
+
         let effect = guard.update(|participant| participant.on_peer_record(peer, self.me, is_empty));
-        effect.map_err(during("cannot store the record"))
+        effect.map(Some).map_err(during("cannot store the record"))
     }
 
     /// Returns whether this node has never taken part in `default`, and so in no other log either (S3).
@@ -204,19 +238,39 @@ impl GenerationMonitor {
         Ok((marks.promised, marks.chosen) == (Ballot::ZERO, Slot::ZERO))
     }
 
-    fn members(&self) -> Vec<Member> {
+    /// Returns the nodes to ask, each with whether it is a known member at its known address.
+    fn list_peers(&self) -> Vec<(PeerAddress, bool)> {
+        let cluster = self.cluster();
+        let members = self.logs.caller.peers(cluster.iter().flat_map(Configuration::members));
+        let mut others = self.logs.caller.inbound_peers();
+        others.retain(|peer| !members.contains(peer));
+        let members = members.into_iter().map(|peer| (peer, true));
+        members.chain(others.into_iter().map(|peer| (peer, false))).collect()
+    }
+
+    /// Returns the newest configuration of `default` that this node knows.
+    fn cluster(&self) -> Option<Configuration> {
         let known = self.logs.default.status().active_configurations().into_iter();
-        let newest = known
+        known
             .chain(self.settings.introduced.clone())
-            .max_by_key(Configuration::epoch);
-        newest.map(|newest| newest.members().to_vec()).unwrap_or_default()
+            .max_by_key(Configuration::epoch)
     }
 }
 
 /// Returns a peer's last recovery. A peer that does not respond is called again at its next rejected connection.
-async fn fetch_record(caller: CallClient, peer: PeerAddress) -> (NodeId, Option<Box<RecoveryRecord>>) {
-    match caller.call(&peer, calls::Recovery(RecoveryCall::Record)).await {
-        Ok(RecoveryReply::Record(record)) => (peer.node, record),
-        _ => (peer.node, None),
+async fn fetch_record(
+    caller: CallClient,
+    peer: PeerAddress,
+    is_member: bool,
+) -> (PeerAddress, Option<Box<RecoveryRecord>>) {
+    let call = calls::Recovery(RecoveryCall::Record);
+    let reply = if is_member {
+        caller.call(&peer, call).await
+    } else {
+        caller.call_directly(&peer, call).await
+    };
+    match reply {
+        Ok(RecoveryReply::Record(record)) => (peer, record),
+        _ => (peer, None),
     }
 }

@@ -11,8 +11,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::{ExecutionError, RecoveryService};
-use crate::calls::CallError;
 use crate::calls::recovery_messages::{FenceStatus, RecoveryCall, RecoveryReply};
+use crate::calls::{CallError, WAITING_TO_BOOTSTRAP};
 
 /// How long a lost node has to respond. Every recovery waits this long.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -23,7 +23,7 @@ const LONG_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl RecoveryService {
     /// Returns the responses of the `lost` nodes. A call reaches every generation, while links exist only within one. A
-    /// node that refuses it runs too, unless it is starting or waits to join on an empty disk.
+    /// node that refuses it runs too, unless it is starting or waits on an empty disk.
     pub(super) async fn probe(
         self: &Arc<Self>,
         lost: BTreeSet<NodeId>,
@@ -82,12 +82,33 @@ impl RecoveryService {
 /// A failed handshake is no refusal, because it does not show which node has answered.
 fn is_refusal(error: &ExecutionError) -> bool {
     match error {
-        ExecutionError::Peer { .. } | ExecutionError::UnexpectedResponse => true,
+        ExecutionError::Peer { reason, .. } => reason != WAITING_TO_BOOTSTRAP,
+        ExecutionError::UnexpectedResponse => true,
         ExecutionError::Unreachable { cause, .. } => match &**cause {
             CallError::Connection(cause) => cause.is_refusal(),
             CallError::Timeout => false,
             _ => true,
         },
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_waits_to_bootstrap_does_not_count_as_running() {
+        let runs = [
+            "that node is waiting for the cluster to bootstrap",
+            "this node is starting",
+        ]
+        .map(|reason| {
+            is_refusal(&ExecutionError::Peer {
+                name: "n1".to_owned(),
+                reason: reason.to_owned(),
+            })
+        });
+        assert_eq!(runs, [false, true]);
     }
 }

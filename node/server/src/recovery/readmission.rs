@@ -43,7 +43,10 @@ impl RecoveryService {
                 {
                     return Err(ExecutionError::SplitBrain(name.clone()));
                 }
-                Ok(_) => waiting.push(format!("{name} has not learned of the recovery yet")),
+                Ok(_) => waiting.push(format!(
+                    "{name} has not learned of the recovery yet. If this lasts, stop it, move its data directory away, \
+                     and run: synod member replace {name}"
+                )),
                 Err(error) => waiting.push(format!(
                     "{error}. Start it, with this version. If its disk is empty: synod member replace {name}"
                 )),

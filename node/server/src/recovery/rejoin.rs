@@ -69,10 +69,12 @@ impl RecoveryService {
             let restored = self.restore_members(&view, &returned, still_lost.is_empty()).await;
             response.waiting = restored.unwrap_or_else(|error| vec![error.to_string()]);
             response.deleted = deleted_without(&view, &returned);
+            let stopped = view.logs().filter_map(|log| record.describe_missing_replicas(log));
+            response.risks = stopped.collect();
             if response.waiting.is_empty() && still_lost.is_empty() {
                 response.kept = view.logs().flat_map(|log| record.describe_kept(log)).collect();
                 let risks = view.logs().filter_map(|log| record.describe_region_risk(&view, log));
-                response.risks = risks.collect();
+                response.risks.extend(risks);
             }
         }
         if response.waiting.is_empty() && still_lost.is_empty() {

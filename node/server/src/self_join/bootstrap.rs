@@ -47,7 +47,7 @@ async fn respond_has_not_run(mut calls: mpsc::Receiver<IncomingCall>) -> std::co
     while let Some(call) = calls.recv().await {
         let answer = match serde_json::from_slice(&call.request) {
             Ok(CallRequest::HasRun) => CallResponse::HasRun(false),
-            _ => CallResponse::Later("that node is waiting for the cluster to bootstrap".to_owned()),
+            _ => CallResponse::Later(calls::WAITING_TO_BOOTSTRAP.to_owned()),
         };
         let _ = (call.response).send(serde_json::to_vec(&answer).expect("a response always serializes"));
     }

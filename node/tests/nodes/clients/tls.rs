@@ -17,7 +17,7 @@ use transport::Identity;
 
 use super::{assert_etcdctl_fails, assert_etcdctl_succeeds, synod_with_tls};
 use crate::keyspaces::raw_client::{HttpVersion, RawClient, tls_client_config};
-use crate::support::admin::output_text;
+use crate::support::admin::{output_text, run_ok};
 use crate::support::observe::sum_of_series;
 use crate::support::{Cluster, TIMEOUT, grpc};
 
@@ -226,4 +226,39 @@ async fn each_port_refuses_versions_of_tls_below_its_minimum() {
     let alert = rustls::Error::AlertReceived(AlertDescription::ProtocolVersion);
     assert_eq!(refusal.get_ref().and_then(|inner| inner.downcast_ref()), Some(&alert));
     handshake(&ca, http, &TLS12).await.expect("the default allows it");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fenced_node_reloads_the_certificate_of_its_admin_port() {
+    let mut cluster = Cluster::start(2, "majority").await;
+    cluster.members[1].kill();
+    run_ok(&cluster, &["recover", "--lost", "n2", "--yes"]).await;
+
+    // Each certificate has its own CA, so a handshake shows which one is in use.
+    let directory = cluster.directory.path().join("admin");
+    let identity = Identity::new("test", NodeId(2), "region-2").expect("an identity");
+    let issue = |name: &str| {
+        let authority = CertificateAuthority::create("test", 30).expect("a CA");
+        let issued = authority.issue(&identity, &["127.0.0.1".to_owned()], 30);
+        issued
+            .expect("issued")
+            .write(&directory, &identity, true)
+            .expect("written");
+        authority.write(&directory.join(name), false).expect("written");
+        directory.join(name).join("ca.pem")
+    };
+    std::fs::create_dir(&directory).expect("a writable directory");
+    let first = issue("first");
+    cluster.members[1].configure("[http_tls]\ncert_file = \"admin/node-2.pem\"\nkey_file = \"admin/node-2.key\"");
+    cluster.members[1].start(false);
+    let member = &cluster.members[1];
+    let is_fenced = async || member.read_log().contains("this node is fenced").then_some(());
+    cluster.until("the node is fenced", is_fenced).await;
+
+    let is_used = async |ca: &Path| handshake(ca, member.http, &TLS13).await.ok();
+    cluster.until("the port is open", async || is_used(&first).await).await;
+    let second = issue("second");
+    cluster
+        .until("the certificate is reloaded", async || is_used(&second).await)
+        .await;
 }

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use quinn::{ConnectError, ConnectionError};
@@ -90,6 +91,8 @@ pub struct DialFailure {
     pub error: DialError,
     /// Whether an address did not answer, and the peer answered at no other one.
     pub(crate) has_timed_out: bool,
+    /// When the first and the last of the consecutive dials with this cause have failed.
+    pub(crate) failed_at: [Instant; 2],
 }
 
 impl DialFailure {
@@ -104,8 +107,23 @@ impl DialFailure {
         DialFailure {
             address,
             has_timed_out: error.is_unanswered(),
+            failed_at: [Instant::now(); 2],
             error,
         }
+    }
+
+    /// Continues the `previous` failure of the same link, if it had the same cause.
+    pub(crate) fn following(mut self, previous: Option<DialFailure>) -> DialFailure {
+        if let Some(previous) = previous.filter(|previous| previous.error.reason() == self.error.reason()) {
+            self.failed_at[0] = previous.failed_at[0];
+        }
+        self
+    }
+
+    /// Returns for how long dials have failed with this cause. It grows only with each new failure.
+    #[must_use]
+    pub fn duration(&self) -> Duration {
+        self.failed_at[1].saturating_duration_since(self.failed_at[0])
     }
 }
 

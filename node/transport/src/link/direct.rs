@@ -115,7 +115,9 @@ impl<'a> DirectDialer<'a> {
                 Some(Err(failure)) if failure.has_timed_out => self.timeouts.saturating_add(1),
                 _ => 0,
             };
-            *link.dial_failure() = result.as_ref().and_then(|result| result.as_ref().err().cloned());
+            let failure = result.as_ref().and_then(|result| result.as_ref().err().cloned());
+            let previous = link.dial_failure().clone();
+            *link.dial_failure() = failure.map(|failure| failure.following(previous));
             match result {
                 Some(Ok(outbound)) => return outbound,
                 Some(Err(failure)) => {

@@ -1,9 +1,9 @@
 //! Mutants of the recovery from a lost quorum.
 
-use super::ExpectedResult::Killed;
+use super::ExpectedResult::{Elsewhere, Killed};
 use super::{CatalogueEntry, Chapter};
 use crate::verification::checker::Property::{
-    Claims, RecoveryJump, RecoveryProbe, RecoveryVerdict, RejoinOnce, RevisionValue, Stale,
+    Claims, RecoveryFence, RecoveryJump, RecoveryProbe, RecoveryVerdict, RejoinOnce, RevisionValue, Stale,
 };
 
 pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
@@ -65,6 +65,13 @@ pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
             change: "The survivors keep exchanging messages with the lost nodes.",
             outcome: "The partition heals, and survivors confirm the old leader, whose reads miss the recovered slots.",
             expected: Killed(Stale),
+        },
+        CatalogueEntry {
+            name: "abandoned-recovery-applies",
+            title: "A fence from an abandoned recovery",
+            change: "A node acts on a recovery although its side has removed or replaced all the survivors.",
+            outcome: "One leftover node of that recovery stops the cluster that has continued.",
+            expected: Elsewhere(RecoveryFence),
         },
         CatalogueEntry {
             name: "recovery-forgets-loss",

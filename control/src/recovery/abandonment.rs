@@ -1,0 +1,83 @@
+//! R14: decides whether a peer's recovery applies to this node, or was abandoned by the side that it belongs to.
+//!
+//! A side abandons a recovery by removing or replacing all its survivors. The configurations show that: a change gives
+//! a new disk its own epoch as the incarnation (R9), and the disks of the survivors are older than the configuration
+//! that the recovery has appended to `default`.
+
+use paxos::MemberId;
+use quorum::{Configuration, Member, NodeId};
+
+use super::record::RecoveryRecord;
+use crate::mutant::{ControlMutant, mutated};
+
+/// What a node that gets a peer's record knows about itself.
+#[derive(Copy, Clone, Debug)]
+pub struct RecordRecipient<'a> {
+    /// Its identity in `default`.
+    pub disk: MemberId,
+    /// Whether that disk has never taken part in a log.
+    pub is_empty: bool,
+    /// The newest configuration of `default` that it knows.
+    pub cluster: &'a Configuration,
+    /// The last recovery that it knows.
+    pub record: Option<&'a RecoveryRecord>,
+}
+
+impl RecordRecipient<'_> {
+    /// Returns whether this node acts on the record of `sender`, which may be any node with a valid certificate.
+    #[must_use]
+    pub fn accepts(&self, peer: &RecoveryRecord, sender: NodeId) -> bool {
+        let is_known = self.record.is_some_and(|own| own.descends_from(Some(peer)));
+        if is_known || mutated(ControlMutant::AbandonedRecoveryApplies) {
+            return true;
+        }
+
+        // A cluster outlives the survivors of its own recoveries, so their absence tells a new disk nothing.
+        if self.is_empty && !peer.excludes(self.disk.node, self.disk.incarnation) {
+            return self.cluster.member(sender).is_some() && !self.was_admitted_by_lost_side(peer);
+        }
+        !self.has_dropped_survivors(peer)
+    }
+
+    /// A recovery of `default` demotes the disks that it excludes, so they vote only on their own side.
+    fn was_admitted_by_lost_side(&self, peer: &RecoveryRecord) -> bool {
+        let is_excluded_voter = |member: &Member| member.role.votes() && peer.excludes(member.node, member.incarnation);
+        let is_sealed = peer.logs.get(&peer.cluster_id).is_some_and(|log| log.is_sealed);
+        is_sealed && self.cluster.members().iter().any(is_excluded_voter)
+    }
+
+    /// Returns whether this side has removed or replaced every survivor of the recoveries that it has missed.
+    fn has_dropped_survivors(&self, peer: &RecoveryRecord) -> bool {
+        let Some(default) = peer.logs.get(&peer.cluster_id) else {
+            return false;
+        };
+
+        // If those recoveries have left `default` alone, its quorums are on their side.
+        let own = self.record.and_then(|own| own.logs.get(&own.cluster_id));
+        let has_forked = default.epoch > own.filter(|_| !default.is_sealed).map_or(0, |own| own.epoch);
+
+        // Without such epochs, this node may merely be behind, and not know the survivors yet.
+        let later_epochs = default.epoch..=self.cluster.epoch().0;
+        let is_dropped = |node: &NodeId| match self.cluster.member(*node) {
+            Some(member) => later_epochs.contains(&member.incarnation.0),
+            None => !later_epochs.is_empty(),
+        };
+
+        let is_missed = |id: &u64| self.record.is_none_or(|own| !own.generation.contains(id));
+        let earlier = peer.earlier_survivors.iter().filter(|(id, _)| is_missed(id));
+        let mut survivors = earlier.flat_map(|(_, survivors)| survivors).chain(&peer.survivors);
+        has_forked && survivors.all(is_dropped)
+    }
+}
+
+impl RecoveryRecord {
+    /// U8: returns the record that a node keeps when `sender` fences it. `cluster` is that node's configuration. A
+    /// sender that has joined after the recovery counts as a survivor, because no other may be left to readmit it.
+    #[must_use]
+    pub fn received_from(mut self, sender: NodeId, cluster: &Configuration) -> RecoveryRecord {
+        if cluster.member(sender).is_none() && self.lost.iter().all(|lost| lost.node != sender) {
+            self.survivors.insert(sender);
+        }
+        self
+    }
+}

@@ -1,0 +1,117 @@
+//! Nodes that join after a recovery, nodes that it leaves behind, and the commands around them.
+
+use super::*;
+use crate::support::admin::issue_certificate;
+
+/// Adds a learner with the next number, and waits until it has caught up. `options` select the side.
+async fn add_node(cluster: &mut Cluster, options: &str) {
+    let index = cluster.members.len();
+    let node = index as u64 + 1;
+    let address = cluster.add_joining_node(node);
+    issue_certificate(cluster, node).await;
+    let document = format!("n{node}.join.toml");
+    let member = format!("n{node} --node {node} --region region-{node} --address {address}");
+    let line = format!("member add {member} --out {document} {options}");
+    run(cluster, line.trim_end()).await;
+    cluster.members[index].join(&document);
+    let has_joined = |status: &status::NodeStatus| status.is_current() && !status.is_joining();
+    cluster.await_status(index, "it has joined", has_joined).await;
+}
+
+/// Recovers node 3 without `dc1`, and adds node 4 on that side.
+async fn recover_and_add_node() -> Cluster {
+    let mut cluster = Cluster::prepare_in_regions(&TWO_SITES[..3], "majority");
+    cluster.bootstrap().await;
+    put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
+    cluster.members[..2].iter_mut().for_each(|member| member.kill());
+    recover(&cluster, "--lost dc1 --yes --accept-risk lost-writes").await;
+    add_node(&mut cluster, "").await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_member_fences_and_readmits_the_lost_nodes() {
+    let mut cluster = recover_and_add_node().await;
+    let risks = "--accept-risk one-disk --accept-risk one-node-stops";
+    run(&cluster, &format!("member promote n4 --wait 60s {risks}")).await;
+    run(&cluster, &format!("member remove n3 --wait 60s {risks}")).await;
+    cluster.members[2].kill();
+
+    cluster.members[..2].iter_mut().for_each(|member| member.start(false));
+    await_fenced(&cluster, 0).await;
+    await_fenced(&cluster, 1).await;
+    let status = run(&cluster, "status --check").await;
+    assert!(!status.contains("split brain"), "{status}");
+    run(&cluster, "recover --rejoin dc1 --yes --wait 60s").await;
+    assert_eq!(get_with_retry(&cluster, cluster.members[0].clients, "k").await, "v");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leftovers_of_an_abandoned_recovery_fence_nobody() {
+    let mut cluster = recover_and_add_node().await;
+    cluster.members[2..].iter_mut().for_each(|member| member.kill());
+    cluster.members[..2].iter_mut().for_each(|member| member.start(false));
+    let original = cluster.members[0].clients;
+    put_with_retry(&cluster, original, put("k", "original")).await;
+    run(&cluster, "member replace n3 --out n3.join.toml").await;
+    let is_replaced = |status: &status::NodeStatus| status.epoch > 1;
+    for index in [0, 1] {
+        cluster.await_status(index, "n3 is replaced", is_replaced).await;
+    }
+
+    cluster.members[2..].iter_mut().for_each(|member| member.start(false));
+    for member in &cluster.members[..2] {
+        let has_ignored = async || member.read_log().contains("ignoring a peer's recovery").then_some(());
+        cluster.until("the record is ignored", has_ignored).await;
+    }
+    let options = format!("--endpoints 127.0.0.1:{}", cluster.members[0].http);
+    add_node(&mut cluster, &options).await;
+    assert_eq!(
+        get_with_retry(&cluster, cluster.members[4].clients, "k").await,
+        "original"
+    );
+    put_with_retry(&cluster, original, put("k", "later")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_that_wait_with_empty_disks_count_as_lost() {
+    let mut cluster = Cluster::prepare_in_regions(&TWO_SITES[..3], "majority");
+    cluster.set("self_join.role=voter");
+    cluster.bootstrap().await;
+    put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
+    let have_started = |status: &status::NodeStatus| status.members.iter().all(|member| member.started == Some(true));
+    cluster.await_status(2, "all nodes have started", have_started).await;
+    for member in &mut cluster.members[..2] {
+        member.kill();
+        std::fs::remove_dir_all(member.data()).expect("it was there");
+    }
+
+    cluster.members[..2].iter_mut().for_each(|member| member.start(true));
+    for member in &cluster.members[..2] {
+        let waits = async || {
+            member
+                .get("/v1/status")
+                .await
+                .filter(|body| body.contains("waiting to join"))
+        };
+        cluster.until("the node waits to join", waits).await;
+    }
+    recover(&cluster, "--lost dc1 --yes --accept-risk lost-writes").await;
+    assert_eq!(get_with_retry(&cluster, cluster.members[2].clients, "k").await, "v");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rejoin_without_a_quorum_ends_with_its_wait() {
+    let mut cluster = Cluster::prepare_in_regions(&TWO_SITES, "majority");
+    cluster.bootstrap().await;
+    put_with_retry(&cluster, cluster.members[0].clients, put("k", "v")).await;
+    cluster.members[2..].iter_mut().for_each(|member| member.kill());
+    recover(&cluster, "--lost dc2 --yes").await;
+    cluster.members[1].kill();
+    assert_refused(
+        &cluster,
+        "recover --rejoin dc2 --yes --wait 1s",
+        "not complete within --wait",
+    )
+    .await;
+}
