@@ -32,9 +32,12 @@ impl fmt::Display for Coverage {
     }
 }
 
-/// Compares both phases. The rules must be valid for the universe of `system`.
-pub(super) fn compare(system: &(impl QuorumSystem + ?Sized), rules: &[Rule; 2]) -> Result<Coverage, CheckError> {
-    let universe = system.universe();
+/// Compares both phases. The rules must be valid for `universe`.
+pub(super) fn compare(
+    system: &(impl QuorumSystem + ?Sized),
+    universe: NodeSet,
+    rules: &[Rule; 2],
+) -> Result<Coverage, CheckError> {
     let coverage = if universe.len() <= Coverage::MAX_EXHAUSTIVE_MEMBERS {
         Coverage::Exhaustive
     } else {

@@ -47,12 +47,14 @@ impl CheckedSystem {
     /// # Errors
     /// The first [`CheckError`] found.
     pub fn new(system: &(impl QuorumSystem + ?Sized), nodes: &[NodeId]) -> Result<CheckedSystem, CheckError> {
+        // The universe and the rules are read once, so the proof holds even if the implementation changes its answers.
         let universe = system.universe();
         let members = sorted_by_node(universe, nodes)?;
 
-        let rules = [valid_rule(system, Phase::One)?, valid_rule(system, Phase::Two)?];
+        let rule = |phase| valid_rule(system, universe, phase);
+        let rules = [rule(Phase::One)?, rule(Phase::Two)?];
         let spec = to_spec(&rules, nodes)?;
-        let coverage = comparison::compare(system, &rules)?;
+        let coverage = comparison::compare(system, universe, &rules)?;
 
         let unused = universe.minus(rules[0].leaves() | rules[1].leaves());
         if !unused.is_empty() {
@@ -104,9 +106,9 @@ fn sorted_by_node(universe: NodeSet, nodes: &[NodeId]) -> Result<Vec<u8>, CheckE
     }
 }
 
-fn valid_rule(system: &(impl QuorumSystem + ?Sized), phase: Phase) -> Result<Rule, CheckError> {
+fn valid_rule(system: &(impl QuorumSystem + ?Sized), universe: NodeSet, phase: Phase) -> Result<Rule, CheckError> {
     let rule = system.rule(phase);
-    match rule.check(system.universe()) {
+    match rule.check(universe) {
         Ok(()) => Ok(rule.into_owned()),
         // The limits of an expression are lower than those of a rule.
         Err(RuleError::TooLarge) => Err(CheckError::TooLarge),

@@ -1,6 +1,7 @@
 //! Implementations of `QuorumSystem` from outside the crate, and the expressions that they become.
 
 use std::borrow::Cow;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -183,6 +184,59 @@ fn malformed_systems_are_rejected() {
     let (phase, error) = (Phase::Two, RuleError::Zero);
     let accepts_nobody = Custom::new(any(3, 3), any(0, 3));
     assert_eq!(accepts_nobody.check(), Err(CheckError::InvalidRule { phase, error }));
+
+    let error = RuleError::OutOfReach { k: 4, total: 3 };
+    let unreachable = Custom::new(any(3, 3), any(4, 3));
+    assert_eq!(unreachable.check(), Err(CheckError::InvalidRule { phase, error }));
+
+    let (phase, error) = (Phase::One, RuleError::Foreign(0));
+    assert_eq!(with_universe(0), Err(CheckError::InvalidRule { phase, error }));
+}
+
+#[test]
+fn a_universe_that_changes_does_not_hide_disjoint_quorums() {
+    /// Reports only member 0 on the first call.
+    #[derive(Debug)]
+    struct Growing(Custom, AtomicBool);
+
+    impl QuorumSystem for Growing {
+        fn universe(&self) -> NodeSet {
+            if self.1.swap(true, Ordering::Relaxed) {
+                self.0.universe
+            } else {
+                NodeSet::single(0)
+            }
+        }
+
+        fn is_quorum(&self, phase: Phase, acks: NodeSet) -> bool {
+            self.0.is_quorum(phase, acks)
+        }
+
+        fn rule(&self, phase: Phase) -> Cow<'_, Rule> {
+            self.0.rule(phase)
+        }
+    }
+
+    let system = Growing(Custom::new(Rule::Node(0), Rule::Node(1)), AtomicBool::new(false));
+    let (phase, error) = (Phase::Two, RuleError::Foreign(1));
+    assert_eq!(
+        CheckedSystem::new(&system, &[1, 2].map(NodeId)),
+        Err(CheckError::InvalidRule { phase, error })
+    );
+}
+
+#[test]
+fn a_system_that_exhausts_the_proof_is_rejected_and_the_suggested_dual_is_accepted() {
+    // Safe, because a commit needs at least 20 of the 40 members. But the weight defeats the structural proof.
+    let of = Vec::from_iter((0..40).map(|member| (1 + u32::from(member == 0), Rule::Node(member))));
+    let weighted = Rule::Threshold { k: 21, of };
+
+    let error = Custom::new(any(21, 40), weighted.clone())
+        .check()
+        .expect_err("unproven");
+    assert_eq!(error, CheckError::Unproven { examined: 1 << 20 });
+    assert!(error.to_string().contains("use the dual of phase 2"), "{error}");
+    assert!(Custom::with_dual(weighted).check().is_ok());
 }
 
 #[test]
