@@ -4,6 +4,7 @@ mod key_upgrade;
 mod moves;
 mod old_clients;
 mod outdated_copy;
+mod planning;
 mod rotation;
 mod tenants;
 
