@@ -126,7 +126,7 @@ async fn find_last_recovery(
 
     let end = read_end(histories, last).await?;
     for &other in related.intersection(replaced) {
-        if read_end(histories, other).await? > end {
+        if read_end(histories, other).await? > end && !ignores_later_end() {
             return Ok(None);
         }
     }
@@ -145,14 +145,31 @@ async fn read_end(histories: &[History], cluster_id: u64) -> Result<Option<Times
     Ok(end)
 }
 
+/// The mutant of this rule: the last recovery counts as continued, even if a history that it has replaced ends later.
+#[cfg(test)]
+fn ignores_later_end() -> bool {
+    tests::IS_MUTATED.get()
+}
+
+#[cfg(not(test))]
+const fn ignores_later_end() -> bool {
+    false
+}
+
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use bytes::Bytes;
     use paxos::Slot;
 
     use super::LineageState::{Abandoned, Continued, Replaced, Undecided};
     use super::*;
     use crate::{Bucket, BucketOptions, HistoryId, Point};
+
+    thread_local! {
+        pub(super) static IS_MUTATED: Cell<bool> = const { Cell::new(false) };
+    }
 
     /// A cluster ID, a keyspace's ID, the time of its last base, and the cluster IDs that it has replaced.
     type Archived = (u64, u64, u64, &'static [u64]);
@@ -210,6 +227,13 @@ mod tests {
         ] {
             assert_eq!(resolve(&[ORIGINAL, RECOVERED, OUTLIVING], running).await, expected);
         }
+    }
+
+    #[test]
+    #[should_panic(expected = "left: [Replaced, Continued]")]
+    fn an_ignored_later_end_is_detected() {
+        IS_MUTATED.set(true);
+        only_the_running_cluster_decides_if_the_original_side_ends_last();
     }
 
     #[tokio::test]

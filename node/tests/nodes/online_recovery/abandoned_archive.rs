@@ -1,5 +1,7 @@
 //! The archive after an administrator has abandoned a recovery, and kept the original side (H15).
 
+use std::path::{Path, PathBuf};
+
 use super::revisions::put_archived;
 use super::*;
 
@@ -14,6 +16,18 @@ async fn restore(cluster: &Cluster, options: &str) -> (i64, String) {
     let restored: Value = serde_json::from_str(&output).expect("JSON");
     let id = restored["archive_cluster_id"].as_str().expect("an ID");
     (restored["revision"].as_i64().expect("a revision"), id.to_owned())
+}
+
+/// Makes the history with this cluster ID end last, as a clock that is ahead does. Returns the new object.
+fn add_late_base(archive: &Path, id: &str) -> PathBuf {
+    let find = |directory: &Path, part: &str| {
+        let mut entries = std::fs::read_dir(directory).expect("a directory").flatten();
+        let entry = entries.find(|entry| entry.file_name().to_string_lossy().contains(part));
+        entry.expect("it is archived").path()
+    };
+    let base = find(&find(archive, id), "default").join(format!("bases/{:020}-1-20990101T000000.000Z.snap", 1));
+    std::fs::write(&base, "").expect("a writable archive");
+    base
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -46,6 +60,11 @@ async fn an_abandoned_recovery_captures_no_restore() {
     let list = run(&cluster, "backup list").await;
     let advice = list.lines().find(|line| line.contains("abandoned recovery"));
     assert!(advice.is_some_and(|line| line.ends_with(&abandoned.1)), "{list}");
+
+    let late_base = add_late_base(archive.path(), &abandoned.1);
+    assert_refused(&cluster, "backup drill", "the restore drill failed for default").await;
+    std::fs::remove_file(late_base).expect("it was written");
+    run(&cluster, "backup drill").await;
 
     cluster.members.iter_mut().for_each(|member| member.kill());
     for selection in ["default", "--all"] {
