@@ -3,9 +3,15 @@
 //! A side abandons a recovery by removing or replacing all its survivors. The configurations show that: a change gives
 //! a new disk its own epoch as the incarnation (R9), and the disks of the survivors are older than the configuration
 //! that the recovery has appended to `default`.
+//!
+//! They show nothing if the recovery ran on a copy of a disk, or has a higher epoch after several attempts. So before a
+//! node outside the configuration can fence this one, the members are asked too.
+
+use std::collections::BTreeSet;
+use std::slice;
 
 use paxos::MemberId;
-use quorum::{Configuration, Member, NodeId};
+use quorum::{Configuration, Member, NodeId, Voters};
 
 use super::record::RecoveryRecord;
 use crate::mutant::{ControlMutant, mutated};
@@ -39,6 +45,21 @@ impl RecordRecipient<'_> {
         !self.has_dropped_survivors(peer)
     }
 
+    /// Returns whether this side works without the recovery. The `responders` are the members that have just responded
+    /// from this node's generation. They must form both quorums, and include each survivor that is a member.
+    ///
+    /// A lost side cannot reach a survivor in its own generation. If it does not know the survivors yet, its quorums
+    /// let it learn of them, so the result holds only for the present configuration.
+    #[must_use]
+    pub fn is_refuted_by(&self, peer: &RecoveryRecord, responders: &BTreeSet<NodeId>) -> bool {
+        let is_present = |node: NodeId| node == self.disk.node || responders.contains(&node);
+        let voters = Voters::new(slice::from_ref(self.cluster), is_present);
+        let mut survivors = self.missed_survivors(peer);
+        voters.missing_quorum().is_none()
+            && survivors.all(|node| is_present(*node) || self.cluster.member(*node).is_none())
+            && !mutated(ControlMutant::AbandonedRecoveryApplies)
+    }
+
     /// A recovery of `default` demotes the disks that it excludes, so they vote only on their own side.
     fn was_admitted_by_lost_side(&self, peer: &RecoveryRecord) -> bool {
         let is_excluded_voter = |member: &Member| member.role.votes() && peer.excludes(member.node, member.incarnation);
@@ -63,10 +84,14 @@ impl RecordRecipient<'_> {
             None => !later_epochs.is_empty(),
         };
 
-        let is_missed = |id: &u64| self.record.is_none_or(|own| !own.generation.contains(id));
-        let earlier = peer.earlier_survivors.iter().filter(|(id, _)| is_missed(id));
-        let mut survivors = earlier.flat_map(|(_, survivors)| survivors).chain(&peer.survivors);
-        has_forked && survivors.all(is_dropped)
+        has_forked && self.missed_survivors(peer).all(is_dropped)
+    }
+
+    /// Returns the survivors of the peer's recoveries that this node has missed.
+    fn missed_survivors<'r>(&self, peer: &'r RecoveryRecord) -> impl Iterator<Item = &'r NodeId> {
+        let earlier = peer.earlier_survivors.iter();
+        let missed = earlier.filter(move |(id, _)| self.record.is_none_or(|own| !own.generation.contains(id)));
+        missed.flat_map(|(_, survivors)| survivors).chain(&peer.survivors)
     }
 }
 

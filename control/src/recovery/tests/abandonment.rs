@@ -63,6 +63,30 @@ fn an_abandoned_recovery_that_applies_is_detected() {
 }
 
 #[test]
+fn a_quorum_with_all_surviving_members_refutes_a_recovery() {
+    let all = &[(1, 1), (2, 1), (3, 1), (4, 1)][..];
+    for (disks, responders, is_refuted) in [
+        // The recovery ran on copies of the disks.
+        (all, &[1, 2][..], true),
+        (all, &[1, 4], false),
+        // The survivors were removed, or this node is behind.
+        (&[(3, 1), (4, 1)], &[4], true),
+        (&[(3, 1), (4, 1)], &[], false),
+    ] {
+        let cluster = cluster(1, disks);
+        let result = recipient(&cluster, 3, false).is_refuted_by(&recovered(), &nodes(responders));
+        assert_eq!(result, is_refuted, "{disks:?}, of which {responders:?} respond");
+    }
+}
+
+#[test]
+#[should_panic(expected = "left: false")]
+fn a_refuted_recovery_that_applies_is_detected() {
+    mutant::set(Some(ControlMutant::AbandonedRecoveryApplies));
+    a_quorum_with_all_surviving_members_refutes_a_recovery();
+}
+
+#[test]
 fn only_the_missed_recoveries_count() {
     let first = recovered();
     let mut second = first.clone();

@@ -2,7 +2,7 @@
 //!
 //! The peers are the known members and the nodes that connect, because all present members may have joined later.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use base::failure::{FatalError, during};
 use control::recovery::{PeerRecordEffect, RecordRecipient, RecoveryPhase, RecoveryRecord, RejoinProgress};
 use paxos::{Ballot, MemberId, Slot};
-use quorum::{Configuration, NodeId};
+use quorum::{Configuration, Epoch, NodeId};
 use settings::Settings;
 use status::NodeStatus;
 use tokio::sync::watch;
@@ -33,6 +33,25 @@ const REJOIN_INTERVAL: Duration = Duration::from_secs(30);
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
 const MISMATCH_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// How long the members have to refute the record of a node that is none of them.
+const REFUTATION_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The record that a peer has sent.
+struct PeerRecord {
+    record: Box<RecoveryRecord>,
+    /// The members that have then responded from this node's generation, if they were asked.
+    responders: Option<BTreeSet<NodeId>>,
+}
+
+/// The records that this process has ignored.
+#[derive(Default)]
+struct IgnoredRecords {
+    /// The peers that the log has reported.
+    senders: BTreeSet<NodeId>,
+    /// The recoveries that the members have refuted, each with their epoch. That outlasts the restart of a member.
+    refuted: BTreeMap<u64, Epoch>,
+}
 
 /// Compares this node's record with those of its peers.
 #[derive(Clone)]
@@ -72,7 +91,7 @@ impl GenerationMonitor {
             .await;
         // A round does not wait for the one before, so that peers that are down cannot delay the fence.
         let (mut calls, mut pending, mut next_round) = (JoinSet::new(), BTreeSet::new(), Instant::now());
-        let mut ignored = BTreeSet::new();
+        let mut ignored = IgnoredRecords::default();
         loop {
             let interval = match changes.borrow_and_update().record() {
                 Some(record) if record.phase == RecoveryPhase::Installing => Duration::ZERO,
@@ -88,14 +107,14 @@ impl GenerationMonitor {
                     next_round = Instant::now() + MIN_INTERVAL;
                     for (peer, is_member) in self.list_peers() {
                         if pending.insert((peer.node, peer.address.clone())) {
-                            calls.spawn(fetch_record(self.logs.caller.clone(), peer, is_member));
+                            calls.spawn(self.clone().fetch_record(peer, is_member));
                         }
                     }
                 }
                 Some(Ok((peer, record))) = calls.join_next() => {
                     pending.remove(&(peer.node, peer.address));
                     let Some(record) = record else { continue };
-                    if let Err(error) = self.apply(peer.node, *record, &mut ignored).await {
+                    if let Err(error) = self.apply(peer.node, record, &mut ignored).await {
                         return error;
                     }
                 }
@@ -104,19 +123,48 @@ impl GenerationMonitor {
         }
     }
 
-    /// Acts on a peer's record. Fails if this node is fenced, but cannot restart as such. `ignored` has the peers whose
-    /// records the log has reported as ignored.
-    async fn apply(
-        &self,
-        peer: NodeId,
-        record: RecoveryRecord,
-        ignored: &mut BTreeSet<NodeId>,
-    ) -> Result<(), FatalError> {
-        let Some(cluster) = self.cluster().filter(|_| record.cluster_id == self.logs.cluster_id.0) else {
+    /// Returns a peer's last recovery. A peer that does not respond is called again at its next rejected connection.
+    async fn fetch_record(self, peer: PeerAddress, is_member: bool) -> (PeerAddress, Option<PeerRecord>) {
+        let (caller, call) = (&self.logs.caller, calls::Recovery(RecoveryCall::Record));
+        let reply = if is_member {
+            caller.call(&peer, call).await
+        } else {
+            caller.call_directly(&peer, call).await
+        };
+        let Ok(RecoveryReply::Record(Some(record))) = reply else {
+            return (peer, None);
+        };
+
+        let is_known = self.state.record().is_some_and(|own| own.descends_from(Some(&*record)));
+        let responders = if is_member || is_known || record.phase == RecoveryPhase::Installing {
+            None
+        } else {
+            Some(self.find_responders().await)
+        };
+        (peer, Some(PeerRecord { record, responders }))
+    }
+
+    /// Returns the members that respond from this node's generation.
+    async fn find_responders(&self) -> BTreeSet<NodeId> {
+        let caller = &self.logs.caller;
+        let members = caller.peers(self.cluster().iter().flat_map(Configuration::members));
+        caller.wait_for_first_lookups(&members).await;
+        let calls = JoinSet::from_iter(members.into_iter().map(|peer| find_generation(caller.clone(), peer)));
+        let responses = calls.join_all().await.into_iter().flatten();
+        let own = responses.filter(|(_, generation)| *generation == caller.generation());
+        own.map(|(node, _)| node).collect()
+    }
+
+    /// Acts on a peer's record. Fails if this node is fenced, but cannot restart as such.
+    async fn apply(&self, peer: NodeId, received: PeerRecord, ignored: &mut IgnoredRecords) -> Result<(), FatalError> {
+        let is_own_cluster = received.record.cluster_id == self.logs.cluster_id.0;
+        let Some(cluster) = self.cluster().filter(|_| is_own_cluster) else {
             return Ok(());
         };
-        match self.compare(&cluster, peer, &record).await {
-            Ok(None) if ignored.insert(peer) => warn!(
+        let effect = self.compare(&cluster, peer, &received, &mut ignored.refuted).await;
+        let record = *received.record;
+        match effect {
+            Ok(None) if ignored.senders.insert(peer) => warn!(
                 %peer,
                 recovery = record.name(),
                 "ignoring a peer's recovery, which this side has not continued. If it was abandoned, stop that node"
@@ -209,7 +257,8 @@ impl GenerationMonitor {
         &self,
         cluster: &Configuration,
         sender: NodeId,
-        peer: &RecoveryRecord,
+        received: &PeerRecord,
+        refuted: &mut BTreeMap<u64, Epoch>,
     ) -> Result<Option<PeerRecordEffect>, FatalError> {
         let (guard, is_empty) = (self.state.lock().await, self.is_disk_empty()?);
         let own = self.state.record();
@@ -219,7 +268,11 @@ impl GenerationMonitor {
             cluster,
             record: own.as_ref(),
         };
-        if !recipient.accepts(peer, sender) {
+        let (peer, responders) = (&*received.record, received.responders.as_ref());
+        if responders.is_some_and(|responders| recipient.is_refuted_by(peer, responders)) {
+            refuted.insert(peer.id(), cluster.epoch());
+        }
+        if refuted.get(&peer.id()) == Some(&cluster.epoch()) || !recipient.accepts(peer, sender) {
             return Ok(None);
         }
 
@@ -257,20 +310,11 @@ impl GenerationMonitor {
     }
 }
 
-/// Returns a peer's last recovery. A peer that does not respond is called again at its next rejected connection.
-async fn fetch_record(
-    caller: CallClient,
-    peer: PeerAddress,
-    is_member: bool,
-) -> (PeerAddress, Option<Box<RecoveryRecord>>) {
+/// Returns a member's number and generation, if it responds in time.
+async fn find_generation(caller: CallClient, peer: PeerAddress) -> Option<(NodeId, u64)> {
     let call = calls::Recovery(RecoveryCall::Record);
-    let reply = if is_member {
-        caller.call(&peer, call).await
-    } else {
-        caller.call_directly(&peer, call).await
-    };
-    match reply {
-        Ok(RecoveryReply::Record(record)) => (peer, record),
-        _ => (peer, None),
+    match caller.call_within(&peer, call, REFUTATION_TIMEOUT).await {
+        Ok(RecoveryReply::Record(record)) => Some((peer.node, record.map_or(0, |record| record.id()))),
+        _ => None,
     }
 }

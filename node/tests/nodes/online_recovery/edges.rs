@@ -74,6 +74,40 @@ async fn leftovers_of_an_abandoned_recovery_fence_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_recovery_on_a_copy_of_a_disk_fences_nobody() {
+    let mut cluster = Cluster::prepare_in_regions(&TWO_SITES[..3], "majority");
+    cluster.bootstrap().await;
+    put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
+    cluster.members.iter_mut().for_each(|member| member.kill());
+    let (data, original) = (cluster.members[2].data(), cluster.directory.path().join("original"));
+    let copied = std::process::Command::new("cp")
+        .arg("-a")
+        .arg(&data)
+        .arg(&original)
+        .status();
+    assert!(copied.expect("cp runs").success());
+    cluster.members[2].start(false);
+    cluster.await_status(2, "it runs", |_| true).await;
+    recover(&cluster, "--lost dc1 --yes --accept-risk lost-writes").await;
+    add_node(&mut cluster, "").await;
+
+    cluster.members[2..].iter_mut().for_each(|member| member.kill());
+    std::fs::remove_dir_all(&data).expect("it was there");
+    std::fs::rename(&original, &data).expect("it was copied");
+    cluster.members[..3].iter_mut().for_each(|member| member.start(false));
+    for member in &cluster.members[..3] {
+        put_with_retry(&cluster, member.clients, put("k", "original")).await;
+    }
+
+    cluster.members[3].start(false);
+    for member in &cluster.members[..3] {
+        let has_ignored = async || member.read_log().contains("ignoring a peer's recovery").then_some(());
+        cluster.until("the record is ignored", has_ignored).await;
+    }
+    put_with_retry(&cluster, cluster.members[0].clients, put("k", "later")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_that_wait_with_empty_disks_count_as_lost() {
     let mut cluster = Cluster::prepare_in_regions(&TWO_SITES[..3], "majority");
     cluster.set("self_join.role=voter");
