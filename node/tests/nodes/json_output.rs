@@ -102,13 +102,19 @@ async fn all_commands(cluster: &Cluster) -> Vec<String> {
     let (mut pending, mut commands) = (vec![String::new()], Vec::new());
     while let Some(command) = pending.pop() {
         let help = run_ok(cluster, &Vec::from_iter(command.split_whitespace().chain(["-h"]))).await;
-        let Some((_, list)) = help.split_once("\nCommands:\n") else {
+        // The first page has a heading for each group of commands.
+        let list = if command.is_empty() {
+            help.split_once("\nOptions:\n").map(|(groups, _)| groups)
+        } else {
+            help.split("\n\n").find(|part| part.starts_with("Commands:\n"))
+        };
+        let Some(list) = list else {
             commands.push(command.trim().to_owned());
             continue;
         };
         let names = list
             .lines()
-            .map_while(|line| line.strip_prefix("  ")?.split(' ').next());
+            .filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
         let names = names.filter(|name| !["", "help"].contains(name));
         pending.extend(names.map(|name| format!("{command} {name}")));
     }
@@ -166,9 +172,10 @@ async fn status_lists_every_member_although_an_endpoint_is_down() {
     let command = ["status", "--timeout", "30s", "--endpoints", &endpoints];
 
     let table = run_ok(&cluster, &command).await;
-    for node in 1..=3 {
-        assert_eq!(table.matches(&format!("│ n{node} ({node}) ")).count(), 1, "{table}");
-    }
+    let cells = table.lines().filter_map(|row| row.split('│').nth(2));
+    let mut nodes = Vec::from_iter(cells.map(str::trim));
+    nodes.sort_unstable();
+    assert_eq!(nodes, ["n1 (1)", "n2 (2)", "n3 (3)", "node"], "{table}");
 
     let output = synod(&cluster, &[&command[..], &["-o", "json"]].concat()).await;
     let nodes: Vec<Value> = serde_json::from_slice(&output.stdout).expect("JSON");

@@ -13,7 +13,8 @@ async fn run(cluster: &Cluster, line: &str) {
 async fn await_description(cluster: &Cluster, summary: &str, health: &str) {
     let is_described = async || {
         let text = run_ok(cluster, &["status"]).await;
-        let row = text.lines().find(|row| row.contains("n3 (3)"))?;
+        let is_of_n3 = |row: &&str| row.split('│').nth(2).is_some_and(|node| node.trim() == "n3 (3)");
+        let row = text.lines().find(is_of_n3)?;
         (text.lines().next()?.contains(summary) && row.contains(health)).then_some(())
     };
     cluster.until(health, is_described).await;

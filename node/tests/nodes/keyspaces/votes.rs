@@ -73,7 +73,7 @@ async fn a_node_with_a_full_disk_counts_as_unavailable() {
         &["no further node may be lost; DISK FULL on n1"],
     )
     .await;
-    await_status_line(&cluster, "n1 (1)", &["does not vote: its disk is full"]).await;
+    await_status_line(&cluster, "n1 (1) │ region-1", &["does not vote: its disk is full"]).await;
     let no_slack = [
         r#"synod_quorum_slack{phase="2",scope="node"} 0"#,
         r#"synod_quorum_slack{keyspace="orders",phase="2",scope="node"} 0"#,
