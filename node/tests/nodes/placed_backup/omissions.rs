@@ -59,9 +59,16 @@ async fn an_idle_keyspace_gets_no_later_write_and_no_other_history() {
     node.await_archived("orders", "own", node.write("after").await).await;
     assert_eq!(node.restored_revision(&command).await, revision);
 
-    // Only the keyspace's own URL knows of a recovery, so a command without --cluster would select the other history.
+    // The keyspace's own URL knows of a recovery, which the running cluster has not continued.
     fs::create_dir(format!("{other}/chain")).expect("created");
     fs::write(format!("{other}/chain/replaces-{id}"), "").expect("written");
+    let command = node.printed_command(&format!("--at {at}")).await;
+    assert_eq!(node.restored_revision(&command).await, revision);
+
+    // A cluster that does not reach a member may be the lost side, so a command without --cluster is not enough.
+    let port = testkit::ports::free_port();
+    node.run(&format!("member add n2 --region region-2 --address 127.0.0.1:{port}"))
+        .await;
     let output = synod(
         &node.cluster,
         &["backup", "restore", "--all", "--out", "all", "--at", &at],
