@@ -66,7 +66,7 @@ async fn an_idle_keyspace_gets_no_later_write_and_no_other_history() {
     assert_eq!(node.restored_revision(&command).await, revision);
 
     // A cluster that does not reach a member may be the lost side, so a command without --cluster is not enough.
-    let port = testkit::ports::free_port();
+    let port = testkit::free_port();
     node.run(&format!("member add n2 --region region-2 --address 127.0.0.1:{port}"))
         .await;
     let output = synod(
