@@ -26,7 +26,7 @@ pub fn lacks_replicas(row: &Keyspace, cluster: &[Member]) -> bool {
 pub fn restore_advice(name: &str) -> String {
     format!(
         "No replica of {name} remains, so it must be restored from a backup. If a recovery has fenced its nodes, \
-         export their data instead: synod recover --inspect DATA_DIR --settings FILE --to DIR. Then run, with \
+         export their data instead: synod recover --inspect DATA_DIR --settings FILE --out DIR. Then run, with \
          --regions if it was placed: synod keyspace delete {name} --accept-risk lost-writes && synod keyspace purge \
          {name} && synod snapshot restore FILE --keyspace {name} --home REGION --bump-revision 1000000000 \
          --mark-compacted"

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use admin_api::BACKUP_PATH;
 use anyhow::{Context, Result, anyhow, bail};
-use backup::{BackupDirectory, BackupSummary};
+use backup::{BackupDirectory, BackupFileError, BackupSummary};
 use clap::{ArgGroup, Args};
 use client::connection::{LoginOptions, TlsOptions};
 use client::survey::admin::{AdminCredentials, download, get, in_keyspace, split_keyspace};
@@ -91,6 +91,7 @@ impl SaveArgs {
             (Some(dir), _) => self.add_to(dir, &fetch)?.1,
             (None, Some(file)) => match bucket::parse_url(file)? {
                 Some(url) => bucket::save(&url, &self.bucket, &fetch)?,
+                None if file.exists() => bail!(BackupFileError::AlreadyExists(file.clone())),
                 None => fetch(file)?,
             },
             (None, None) => bail!("give a file, or a directory with --out"),
@@ -123,6 +124,14 @@ impl SaveArgs {
             .build()
             .context("cannot start the runtime")?;
         let endpoints = self.endpoints_or(CLIENT_ENDPOINTS_VARIABLE, DEFAULT_CLIENT_ENDPOINT);
+        let is_default = self.endpoints.is_empty() && endpoints_in(CLIENT_ENDPOINTS_VARIABLE).is_none();
+        if is_default && endpoints_in(ENDPOINTS_VARIABLE).is_some() {
+            eprintln!(
+                "warning: saving from {DEFAULT_CLIENT_ENDPOINT}. To save the cluster in {ENDPOINTS_VARIABLE}, pass \
+                 --keyspace {DEFAULT}"
+            );
+        }
+
         let timeout = self.timeout.unwrap_or(CONNECT_TIMEOUT);
         try_endpoints(&endpoints, |endpoint| {
             let bar = progress_bar("{bar:24} {bytes} of about {total_bytes}, {bytes_per_sec}");

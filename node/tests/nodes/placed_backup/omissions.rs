@@ -63,6 +63,7 @@ async fn an_idle_keyspace_gets_no_later_write_and_no_other_history() {
     fs::create_dir(format!("{other}/chain")).expect("created");
     fs::write(format!("{other}/chain/replaces-{id}"), "").expect("written");
     let command = node.printed_command(&format!("--at {at}")).await;
+    let command = command.replace("orders.snap", "again.snap");
     assert_eq!(node.restored_revision(&command).await, revision);
 
     // A cluster that does not reach a member may be the lost side, so a command without --cluster is not enough.

@@ -140,7 +140,7 @@ fn certs_status_names_a_member_that_lacks_a_revocation() {
         ))
     };
     install("n1");
-    let _nodes = [0, 1].map(|index| shop.start(index, ""));
+    let [_first, second] = [0, 1].map(|index| shop.start(index, ""));
     shop.await_output(
         STATUS,
         1,
@@ -150,7 +150,9 @@ fn certs_status_names_a_member_that_lacks_a_revocation() {
     shop.await_output(STATUS, 0, "All members have loaded");
 
     // n2 trusts the CA only under another name.
+    drop(second);
     shop.shell("cd shop/n2/certificates/keyspaces; mv orders.pem copy.pem; rm orders.crl");
+    let _second = shop.start(1, "");
     shop.await_output(
         STATUS,
         1,
