@@ -1,4 +1,4 @@
-"""The trials of `failover.py`. Each starts a cluster, causes a fault, and returns its figures."""
+"""The trials of `failover.py` with a slow leader, with adaptive quorums, and of throughput."""
 
 import argparse
 import copy
@@ -12,120 +12,24 @@ from contextlib import AbstractContextManager, contextmanager
 
 import results
 import wan
-from failover_stage import Writer, administer, leader_seen_by, member_ids, node_status, started, wait_until
+from failover_stage import (
+    LONGEST,
+    Figures,
+    Writer,
+    administer,
+    at_home,
+    leader_seen_by,
+    member_ids,
+    node_status,
+    sleep_until,
+    started,
+)
 from network import Line
-from regions import IRELAND, TOKYO, VIRGINIA, Far
-from rig.cluster import Failed, Synod
+from regions import IRELAND, VIRGINIA, Far
+from rig.cluster import Failed
 
-Figures = dict[str, float]
-
-# Linux limits the ICMP errors to each host, and restores the full allowance within this many seconds. Real failures are further apart.
-ICMP_RECOVERY_SECONDS = 6
 # How long a slow leader is observed.
 SLOW_SECONDS = 15
-LOSSY = Line(mbit=100, loss=2, queue=100)
-COMPACTION = ["compaction.mode=revisions", "compaction.keep=2000", "compaction.interval=5s"]
-
-
-def neighbour(cluster: Far, leader: int) -> int:
-    return next(index for index in cluster.members_in(VIRGINIA) if index != leader)
-
-
-@contextmanager
-def background_load(cluster: Far, member: int, rate: int) -> Iterator[None]:
-    """Clients of a member that put at this rate, if it is not 0."""
-    if not rate:
-        yield
-        return
-    load = cluster.begin_load(cluster.arguments.synod, member, ["put", "--clients", "256", "--rate", str(rate)], 3600)
-    try:
-        before = cluster.revision(member)
-        wait_until("the load has begun", lambda: cluster.revision(member) > before + rate)
-        yield
-    finally:
-        load.kill()
-        load.communicate()
-
-
-def lose_leaders(
-    cluster: Far, rounds: int, choose: Callable[[], tuple[int, int]], fault: signal.Signals = signal.SIGKILL, rate: int = 0
-) -> Figures:
-    """Sends the leader a signal in each round, and brings it back. `choose` returns the leader and the member with the client."""
-    ids, pauses, wins = member_ids(cluster), [], 0
-    returned: dict[int, float] = {}
-    for _ in range(rounds):
-        wait_until("all members are connected", lambda: is_connected(cluster))
-        leader, member = choose()
-        time.sleep(max(0, returned.get(leader, 0) + ICMP_RECOVERY_SECONDS - time.monotonic()))
-        with background_load(cluster, member, rate), Writer(cluster, member) as writer:
-            cluster.processes[leader].send_signal(fault)
-            try:
-                pauses.append(writer.pause_after(time.monotonic()))
-                wins += leader_seen_by(cluster, member, ids) == member
-            finally:
-                cluster.processes[leader].send_signal(signal.SIGCONT)
-        if fault == signal.SIGKILL:
-            cluster.processes[leader].wait()
-            cluster.restart(leader)
-            returned[leader] = time.monotonic()
-        wait_until("all members follow one leader", lambda: has_one_leader(cluster, ids))
-    return {
-        "rounds": rounds,
-        "median pause, s": statistics.median(pauses),
-        "shortest pause, s": min(pauses),
-        "longest pause, s": max(pauses),
-        "won by the client's node": wins,
-    }
-
-
-def is_connected(cluster: Far) -> bool:
-    """Whether each member has a connection to every other one, and votes. etcd reports only its health."""
-    if not isinstance(cluster, Synod):
-        return cluster.ready()
-    statuses = [node_status(cluster, index) for index in range(cluster.members)]
-    return all(not status["abstaining"] and all(member["connected"] for member in status["members"]) for status in statuses)
-
-
-def has_one_leader(cluster: Far, ids: list[str]) -> bool:
-    leaders = {leader_seen_by(cluster, index, ids) for index in range(cluster.members)}
-    return len(leaders) == 1 and None not in leaders
-
-
-def at_home(cluster: Far) -> tuple[int, int]:
-    leader = cluster.led_from(VIRGINIA)
-    return leader, neighbour(cluster, leader)
-
-
-def killed(arguments: argparse.Namespace, system: str) -> Figures:
-    with started(arguments, system) as cluster:
-        return lose_leaders(cluster, arguments.kills, lambda: at_home(cluster))
-
-
-def killed_under_load(arguments: argparse.Namespace, system: str) -> Figures:
-    with started(arguments, system) as cluster:
-        return lose_leaders(cluster, arguments.rounds, lambda: at_home(cluster), rate=1000)
-
-
-def frozen(arguments: argparse.Namespace, system: str) -> Figures:
-    with started(arguments, system) as cluster:
-        return lose_leaders(cluster, arguments.rounds, lambda: at_home(cluster), signal.SIGSTOP)
-
-
-def far_successor(arguments: argparse.Namespace, system: str) -> Figures:
-    with started(arguments, system, reluctances=(0, 16, 1, 1, 2)) as cluster:
-
-        def choose() -> tuple[int, int]:
-            if cluster.leader() != 0:
-                cluster.run_once([arguments.synod, "move-leader", "--to", "1", *cluster.endpoints()])
-            return 0, 1
-
-        return lose_leaders(cluster, arguments.rounds, choose)
-
-
-def single_node_home(arguments: argparse.Namespace, system: str) -> Figures:
-    with started(arguments, system) as cluster:
-        administer(cluster, "keyspace", "move", "default", "--home", TOKYO.name)
-        return lose_leaders(cluster, arguments.rounds, lambda: (cluster.led_from(TOKYO), cluster.members_in(VIRGINIA)[0]))
 
 
 @contextmanager
@@ -186,30 +90,6 @@ def slow_cpu(arguments: argparse.Namespace, system: str) -> Figures:
     return slowed(arguments, system, tenth_of_a_cpu)
 
 
-def endure(cluster: Far, loads: dict[str, list[str]]) -> Figures:
-    """Runs these loads at the leader, one after the other. Every election and every transfer raises the ballot's round."""
-    leader, figures = cluster.led_from(VIRGINIA), {}
-    seconds = max(1, round(cluster.arguments.minutes * 60 / len(loads)))
-    before = node_status(cluster, leader)["ballot_round"]
-    for name, words in loads.items():
-        revision = cluster.revision(leader)
-        cluster.load(cluster.begin_load(cluster.arguments.synod, leader, ["put", *words], seconds), seconds + wan.PATIENCE)
-        figures[f"puts of {name}"] = float(cluster.revision(leader) - revision)
-    rounds = max(node_status(cluster, index)["ballot_round"] for index in range(cluster.members)) - before
-    return {"minutes": cluster.arguments.minutes, **figures, "elections and transfers": rounds}
-
-
-def full_load(arguments: argparse.Namespace, system: str) -> Figures:
-    with started(arguments, system, settings=COMPACTION) as cluster:
-        large = ["--clients", "32", "--value-size", "100000", "--key-space", "1000"]
-        return endure(cluster, {"256 B": ["--clients", "256", "--value-size", "256"], "100 kB": large})
-
-
-def lossy_links(arguments: argparse.Namespace, system: str) -> Figures:
-    with started(arguments, system, LOSSY, COMPACTION) as cluster:
-        return endure(cluster, {"1 kB": ["--clients", "64", "--value-size", "1000"]})
-
-
 def adapt(cluster: Far) -> None:
     administer(cluster, "keyspace", "goal", "default", "--survive", "zone", "--home", VIRGINIA.name, "--adapt", "--accept-risk", "one-region")
 
@@ -223,10 +103,10 @@ def region_then_leader(arguments: argparse.Namespace, system: str) -> Figures:
             for index in cluster.members_in(IRELAND):
                 cluster.kill(index)
             first = writer.pause_after(begun)
-            time.sleep(max(0, begun + 10 - time.monotonic()))
+            sleep_until(begun + 10)
             cluster.kill(leader)
             writer.pause_after(time.monotonic())
-            return {"pause at Ireland's loss, s": first, "longest pause, s": writer.pause_after(begun)}
+            return {"pause at Ireland's loss, s": first, LONGEST: writer.pause_after(begun)}
 
 
 def flapping(arguments: argparse.Namespace, system: str) -> Figures:

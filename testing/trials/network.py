@@ -10,7 +10,8 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from types import FrameType, TracebackType
@@ -20,6 +21,8 @@ LINK = Path(__file__).with_name("link.py")
 # From linux/sched.h and linux/prctl.h.
 CLONE_NEWNS, CLONE_NEWPID, CLONE_NEWNET = 0x0002_0000, 0x2000_0000, 0x4000_0000
 PR_SET_PDEATHSIG = 1
+# The states of a bridge's port, from linux/if_bridge.h.
+PORT_DISABLED, PORT_FORWARDING = "0", "3"
 # A burst must wait in the link's own queue, and in no other.
 INTERFACE_QUEUE = 20_000
 
@@ -159,8 +162,8 @@ class Network:
                     run("ip", "-n", host, "neighbour", "add", other, "lladdr", hardware(other), "dev", "eth0", "nud", "permanent")
 
     def at(self, host: str) -> list[str]:
-        """The prefix of a command that runs on a host."""
-        return ["ip", "netns", "exec", host]
+        """The prefix of a command that runs on a host. `ip netns exec` would hide the command's cgroup from it."""
+        return ["nsenter", f"--net=/run/netns/{host}"]
 
     def region(self, host: str) -> Region:
         return next(region for region in self.regions if host in region.hosts)
@@ -175,6 +178,29 @@ class Network:
     def cut_links(self, directions: list[tuple[Region, Region]]) -> None:
         """Silently drops the packets from the first region of each pair to the second, and heals all other such cuts."""
         self.tell(",".join(["cut", *(f"{source.name}>{target.name}" for source, target in directions)]))
+
+    @contextmanager
+    def host_disconnected(self, host: str) -> Iterator[None]:
+        """Silently drops all packets from and to a host, also those of this program.
+
+        The bridge drops them, so no sender gets an error. The link stays up, and the hosts need no ARP.
+        """
+        port = ["bridge", "link", "set", "dev", f"to-{host}", "state"]
+        run(*port, PORT_DISABLED)
+        try:
+            yield
+        finally:
+            run(*port, PORT_FORWARDING)
+
+    @contextmanager
+    def region_disconnected(self, region: Region) -> Iterator[None]:
+        """Silently drops all packets between a region and the others."""
+        others = [other for other in self.regions if other != region]
+        self.cut_links([pair for other in others for pair in ((region, other), (other, region))])
+        try:
+            yield
+        finally:
+            self.cut_links([])
 
     def left(self, region: Region) -> int:
         """Bytes that have left a region, by the counters of its interface."""
