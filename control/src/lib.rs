@@ -14,6 +14,7 @@
 //! | [`export`] | whether an exported file would undo later changes |
 //! | [`fatal_failures`] | which nodes, zones and regions a log cannot lose, and which of them a change adds |
 //! | [`leadership`] | how reluctant a node is to lead, and when a leader gives way |
+//! | [`host_silence`] | when a leader's host is probed, and whether its silence starts an election |
 //! | [`full_disks`] | when members vote on their disk reserves, and when puts are rejected |
 //! | [`permits`] | when a node may stop, and which keyspaces stop with it |
 //! | [`initial_goal`] | whether the goal in the settings still applies to `default` |
@@ -42,6 +43,7 @@ mod durability;
 pub mod export;
 pub mod fatal_failures;
 pub mod full_disks;
+pub mod host_silence;
 pub mod initial_goal;
 pub mod join;
 pub mod leadership;

@@ -17,7 +17,7 @@ use core::time::Duration;
 
 use quorum::{NodeId, Phase};
 
-use self::failover::Failover;
+use self::failover::{Failover, FailureHint};
 use self::pre_vote::PreVote;
 use crate::ballot::{Ballot, Slot};
 use crate::candidacy::Candidacy;
@@ -350,9 +350,23 @@ impl Replica {
     pub(crate) fn on_closed_port(&mut self, node: NodeId, min_reluctance: u32) {
         if let Some(leading) = self.role.leading_mut() {
             leading.avoid_relay(&mut self.cx, node);
-        } else if matches!(self.role, Role::Follower)
+        } else {
+            self.on_failure_hint(node, FailureHint::PortClosed, min_reluctance);
+        }
+    }
+
+    /// E17: shortens the wait for a leader whose host is silent. A node that would skip its first attempt (E5, E15)
+    /// ignores the hint, because it would only forget its leader.
+    pub(crate) fn on_silent_host(&mut self, node: NodeId, min_reluctance: u32) {
+        if self.is_fit_to_lead() && !self.cx.is_stalled() {
+            self.on_failure_hint(node, FailureHint::HostSilent, min_reluctance);
+        }
+    }
+
+    fn on_failure_hint(&mut self, node: NodeId, hint: FailureHint, min_reluctance: u32) {
+        if matches!(self.role, Role::Follower)
             && self.can_campaign()
-            && let Some(deadline) = self.election.failover.on_port_closed(&self.cx, node, min_reluctance)
+            && let Some(deadline) = self.election.failover.on_hint(&self.cx, node, hint, min_reluctance)
         {
             self.election.timeout_at = self.election.timeout_at.min(deadline);
         }

@@ -193,6 +193,7 @@ impl Replica {
             Input::LocalReads(write_within) => self.set_local_reads(write_within),
             Input::Cancel(requests) => self.on_cancel(&requests),
             Input::PortClosed { node, min_reluctance } => self.on_closed_port(node, min_reluctance),
+            Input::HostSilent { node, min_reluctance } => self.on_silent_host(node, min_reluctance),
             Input::PathDown(node) => self.on_unresponsive_peer(now, node),
             Input::LoggedTerm(term) => self.on_lease_term(now, term),
             Input::PostponeSnapshot(snapshot) => self.on_postpone_snapshot(snapshot),

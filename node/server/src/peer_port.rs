@@ -2,6 +2,7 @@
 
 use base::failure::{FatalError, during};
 use base::random::random_u64;
+use control::host_silence::ProbeTiming;
 use prometheus::Registry;
 use settings::Settings;
 use transport::{Credentials, Identity, Transport, TransportSettings};
@@ -47,5 +48,8 @@ pub(crate) fn load_options(settings: &Settings) -> Result<TransportSettings, Fat
     );
     options.congestion = settings.congestion;
     options.detours = settings.detours;
+    options.host_probes = settings
+        .host_probes
+        .then(|| ProbeTiming::new(settings.timing.election_timeout, settings.failback_delay));
     Ok(options)
 }

@@ -16,7 +16,7 @@ use super::validation::SettingError;
 use super::value_error::ValueError;
 
 /// The keys with a single string or number as their value. Environment variables and flags can set them too.
-pub(super) const SCALAR_KEYS: [&str; 92] = [
+pub(super) const SCALAR_KEYS: [&str; 93] = [
     "cluster",
     "node",
     "data_dir",
@@ -50,6 +50,7 @@ pub(super) const SCALAR_KEYS: [&str; 92] = [
     "http_tls.min_version",
     "peers.congestion_control",
     "peers.detours",
+    "peers.host_probes",
     "self_join.role",
     "self_join.seeds",
     "self_join.zone",

@@ -180,6 +180,8 @@ pub struct Settings {
     pub congestion: CongestionControl,
     /// Whether this node uses and forwards detours around failed links.
     pub detours: DetourMode,
+    /// Whether this node probes its leaders' hosts, to detect a failed machine before the election timeout.
+    pub host_probes: bool,
     /// The limits on requests, queues and the journal.
     pub limits: Limits,
     /// Automatic compaction.
@@ -336,6 +338,9 @@ impl Settings {
             "anywhere" => Ok(DetourMode::Anywhere),
             _ => Err(ValueError::DetourMode),
         });
+        let host_probes = keys.or("peers.host_probes", true, |text| {
+            text.parse().map_err(|_| ValueError::Neither("true", "false"))
+        });
         let limits = Limits::read(keys);
         let compaction = CompactionSettings::read(keys);
         let catch_up = CatchUpSettings::read(keys);
@@ -417,6 +422,7 @@ impl Settings {
             max_reader_round_trip: max_reader_round_trip?,
             congestion: congestion?,
             detours: detours?,
+            host_probes: host_probes?,
             limits: limits?,
             compaction: compaction?,
             catch_up: catch_up?,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::Settings;
 use super::keys::SettingsReader;
 use super::units;
 use super::value_error::ValueError;
@@ -26,6 +27,19 @@ pub struct TimingSettings {
     pub watch_progress_interval: Duration,
     /// The lifetime of auth tokens.
     pub auth_token_ttl: Duration,
+}
+
+impl Settings {
+    /// Returns the heartbeat interval. Keyspaces other than `default` use twice the configured interval, because there may
+    /// be many of them. The increase is capped so that five heartbeats still fit into an election timeout.
+    #[must_use]
+    pub fn heartbeat_interval(&self) -> Duration {
+        let interval = self.timing.heartbeat_interval;
+        match self.keyspace {
+            None => interval,
+            Some(_) => (interval * 2).min(self.timing.election_timeout / 5).max(interval),
+        }
+    }
 }
 
 impl TimingSettings {

@@ -387,6 +387,7 @@ impl StreamReader {
             match stream.read(decoder.read_buffer()).await {
                 Ok(0) => return decoder.finish().map_or_else(StreamEnd::from, |()| StreamEnd::Closed),
                 Ok(bytes) => {
+                    link.host.record_received();
                     link.metrics.received(class, bytes as u64);
                     link.metrics.restored.inc_by(stream.take_restored());
                 }

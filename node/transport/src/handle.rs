@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
+use control::host_silence::HostProbeState;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use prometheus::Registry;
 use quinn::{Connection, Endpoint};
@@ -18,11 +19,12 @@ use super::{
     TransportSettings, acceptor,
     detour::{Detours, forwarding, socket::DetourAddress},
     dialer::{AddressBook, DialError, DialFailure},
+    failure_watch::{FailureWatch, FailureWatchers},
     frames::Frame,
     generation::Generation,
+    host_probe::{HostMonitor, SharedSuspension},
     link::PeerLink,
     metrics::TransportMetrics,
-    port_probe::{PortWatch, PortWatchers},
     quic,
     rejection::{LogRateLimiter, PeerRejection},
     tls::CertificateExpiry,
@@ -51,7 +53,8 @@ pub(super) struct SharedState {
     pub(super) local_address: SocketAddr,
     pub(super) metrics: TransportMetrics,
     pub(super) log_limiter: LogRateLimiter,
-    pub(super) port_watchers: PortWatchers,
+    pub(super) failure_watchers: FailureWatchers,
+    pub(super) host_suspension: SharedSuspension,
     pub(super) detours: Detours,
     /// Changes whenever a connection to or from a peer is opened or replaced.
     pub(super) reconnections: watch::Sender<()>,
@@ -110,7 +113,8 @@ impl Transport {
             local_address,
             metrics,
             log_limiter: LogRateLimiter::default(),
-            port_watchers: PortWatchers::default(),
+            failure_watchers: FailureWatchers::default(),
+            host_suspension: SharedSuspension::default(),
             detours,
             reconnections: watch::Sender::default(),
             stopping: watch::Sender::new(false),
@@ -188,9 +192,16 @@ impl Transport {
         self.shared.reconnections.subscribe()
     }
 
-    /// Returns a new watch for peers whose port is closed.
-    pub fn watch_ports(&self) -> PortWatch {
-        self.shared.port_watchers.subscribe()
+    /// Returns a new watch for hints that a peer has failed.
+    pub fn watch_failures(&self) -> FailureWatch {
+        self.shared.failure_watchers.subscribe()
+    }
+
+    /// Returns whether the silence of a peer's host would be reported. Returns `None` if no watch selects the peer, or
+    /// its first probe is not finished.
+    pub fn host_probe_state(&self, peer: NodeId) -> Option<HostProbeState> {
+        let link = self.shared.link(peer)?;
+        HostMonitor::new(&link, &self.shared).state()
     }
 
     /// Returns the smoothed round trip to a peer, or `None` if it is not connected. A pause of either process raises it

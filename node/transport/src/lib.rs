@@ -27,7 +27,8 @@
 //!   lost packets before QUIC retransmits them (`parity`).
 //! - Frames to distant peers are compressed if that saves bytes ([`packing`]).
 //! - Links and calls connect in the same way, and report why they cannot ([`Transport::dial_failure`]).
-//! - Probes detect that a peer's port is closed because its process has exited ([`PortWatch`]).
+//! - Probes detect that a peer's process has exited (`port_probe`), or that its machine has failed (`host_probe`). A
+//!   [`FailureWatch`] receives both.
 //! - While the direct path to a peer is down, the connection takes a detour through one other member (`detour`). The
 //!   direct path is still dialled, also from other source ports. Every node knows all [links](Transport::links).
 //!
@@ -60,11 +61,13 @@ mod congestion;
 mod detour;
 mod dialer;
 mod error;
+mod failure_watch;
 pub mod frames;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
 mod generation;
 mod handle;
+mod host_probe;
 pub mod identity;
 mod link;
 mod metrics;
@@ -94,9 +97,9 @@ pub use call::{CallPath, IncomingCall, PeerCallError};
 pub use detour::links::{Link, LinkState};
 pub use dialer::{ATTEMPT_DELAY, DialError, DialFailure, PathFault, Resolver};
 pub use error::{CredentialsError, InvalidSettingError, TransportError};
+pub use failure_watch::{FailureHint, FailureWatch, WatchedPeer};
 pub use handle::Transport;
 pub use identity::{Identity, IdentityError};
-pub use port_probe::PortWatch;
 pub use settings::{CongestionControl, DetourMode, PeerAddress, QueueLimits, TransportSettings};
 pub use tls::{CertificateExpiry, Credentials};
 pub use validity::{NodeCertificate, RevokedNodes};

@@ -11,6 +11,7 @@ mod rerouting;
 
 use std::{
     collections::BTreeMap,
+    net::SocketAddr,
     pin::pin,
     sync::{
         Arc,
@@ -37,6 +38,7 @@ use super::{
     dialer::{DialFailure, Route},
     frames::Frame,
     handle::SharedState,
+    host_probe::{HostMonitor, HostRecord},
     metrics::{DropReason, GaugeUpdater, PeerMetrics},
     port_probe::PortProbe,
     queue::{FrameQueue, PushOutcome},
@@ -65,6 +67,7 @@ const DETOUR_QUEUE: QueueLimits = QueueLimits {
 pub(super) struct PeerLink {
     pub(super) node: NodeId,
     pub(super) metrics: PeerMetrics,
+    pub(super) host: HostRecord,
     /// The peer's configured address. A guest has no configured address, and is dialled at the source address of its
     /// inbound connection.
     configured: Mutex<Option<String>>,
@@ -141,6 +144,7 @@ impl PeerLink {
         Self {
             node,
             metrics: shared.metrics.peer(node),
+            host: HostRecord::default(),
             configured: Mutex::new(configured.map(str::to_owned)),
             queues: [settings.control, settings.replication, settings.bulk, DETOUR_QUEUE].map(FrameQueue::new),
             writer_locks: Default::default(),
@@ -236,6 +240,13 @@ impl PeerLink {
         self.outbound.lock().as_ref()?.forwarder
     }
 
+    /// Returns the peer's address if the outbound connection is direct, even if that connection is silent.
+    pub(super) fn direct_address(&self) -> Option<SocketAddr> {
+        let outbound = self.outbound.lock();
+        let direct = outbound.as_ref().filter(|outbound| outbound.forwarder.is_none())?;
+        Some(direct.connection.remote_address())
+    }
+
     /// Returns the route of the outbound connection.
     pub(super) fn route(&self) -> Option<Route> {
         self.outbound.lock().as_ref().map(OutboundConnection::route)
@@ -317,6 +328,7 @@ impl PeerLink {
         tokio::select! {
             () = self.stay_connected(&shared) => {}
             () = self.keep_extra_detours(&shared) => {}
+            () = HostMonitor::new(&self, &shared).run() => {}
             () = self.removed.notified() => {
                 if let Some(outbound) = self.outbound.lock().take() {
                     outbound.connection.close(CLOSE_SHUTDOWN, b"no longer a peer");
@@ -407,7 +419,7 @@ impl PeerLink {
         let mut tick = tokio::time::interval(GAUGE_INTERVAL);
         let probing = probe
             .as_ref()
-            .map(|probe| probe.run(self.node, &shared.port_watchers, &self.metrics));
+            .map(|probe| probe.run(self.node, &shared.failure_watchers, &self.metrics));
         let mut probing = pin!(OptionFuture::from(probing).fuse());
         let mut ended = pin!(self.wait_for_replacement(shared, outbound, dialer));
         let mut monitor = pin!(self.monitor(outbound));

@@ -67,6 +67,8 @@ pub(super) struct TransportMetrics {
     dropped: IntCounterVec,
     reconnects: IntCounterVec,
     port_closed: IntCounterVec,
+    host_silent: IntCounterVec,
+    host_probe_armed: IntGaugeVec,
     rejections: IntCounterVec,
     decode_errors: IntCounterVec,
     expiry: IntGaugeVec,
@@ -168,6 +170,18 @@ impl TransportMetrics {
                 "Times that the peer's port was found closed, which means that its process has probably exited.",
                 &["peer"],
             )?,
+            host_silent: counter(
+                registry,
+                "synod_peer_host_silent_total",
+                "Times that the peer's host was reported silent, which means that its machine or network has probably failed.",
+                &["peer"],
+            )?,
+            host_probe_armed: gauge(
+                registry,
+                "synod_peer_host_probe_armed",
+                "1 while this node follows the peer, and would detect the loss of its machine before the election timeout.",
+                &["peer"],
+            )?,
             rejections: counter(
                 registry,
                 "synod_peer_rejections_total",
@@ -217,7 +231,7 @@ impl TransportMetrics {
     pub(super) fn remove_peer(&self, peer: NodeId) {
         let peer = &*peer.0.to_string();
         // The series may not exist.
-        for gauges in [&self.up, &self.direct, &self.detour, &self.mtu] {
+        for gauges in [&self.up, &self.direct, &self.detour, &self.mtu, &self.host_probe_armed] {
             let _ = gauges.remove_label_values(&[peer]);
         }
         for counters in [
@@ -227,6 +241,7 @@ impl TransportMetrics {
             &self.saved,
             &self.reconnects,
             &self.port_closed,
+            &self.host_silent,
         ] {
             let _ = counters.remove_label_values(&[peer]);
         }
@@ -265,6 +280,8 @@ impl TransportMetrics {
             }),
             reconnects: self.reconnects.with_label_values(&[&peer]),
             port_closed: self.port_closed.with_label_values(&[&peer]),
+            host_silent: self.host_silent.with_label_values(&[&peer]),
+            host_probe_armed: self.host_probe_armed.with_label_values(&[&peer]),
         }
     }
 }
@@ -288,6 +305,8 @@ pub(super) struct PeerMetrics {
     dropped: [[IntCounter; DropReason::ALL.len()]; TrafficClass::STREAMS.len()],
     pub(super) reconnects: IntCounter,
     pub(super) port_closed: IntCounter,
+    pub(super) host_silent: IntCounter,
+    pub(super) host_probe_armed: IntGauge,
 }
 
 impl PeerMetrics {

@@ -6,14 +6,13 @@
 //!
 //! | a probe is sent | to | reason |
 //! |---|---|---|
-//! | every [`PROBE_INTERVAL`] | peers that a [`PortWatch`] selects | a follower may have nothing to send to its leader |
+//! | every [`PROBE_INTERVAL`] | peers that a [`FailureWatch`](crate::FailureWatch) selects | a follower may have nothing to send to its leader |
 //! | before a write | any peer that has stopped responding to writes | Linux sends a burst of only six ICMP errors to each host, which QUIC's packets would use up |
 //!
-//! A closed port is only a hint. A dead machine, a frozen process and a network that filters ICMP cause none, and a
-//! firewall or a forged packet may cause a false one.
+//! A closed port is only a hint. A [failed machine](crate::host_probe), a frozen process and a network that filters ICMP
+//! cause none, and a firewall or a forged packet may cause a false one.
 
 use std::{
-    collections::BTreeMap,
     io::{self, ErrorKind},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     time::{Duration, Instant},
@@ -23,15 +22,11 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 use quorum::NodeId;
 use socket2::SockRef;
-use tokio::{
-    io::Interest,
-    net::UdpSocket,
-    sync::{Notify, broadcast, watch},
-    time::sleep,
-};
-use tracing::{debug, info};
+use tokio::{io::Interest, net::UdpSocket, sync::Notify, time::sleep};
+use tracing::debug;
 
 use super::dialer::canonical;
+use super::failure_watch::{FailureHint, FailureWatchers};
 use super::metrics::PeerMetrics;
 
 /// How often a watched peer is probed.
@@ -45,86 +40,6 @@ const UNANSWERED_WRITES: u32 = 2;
 const RESPONSE_MARGIN: Duration = Duration::from_millis(2);
 /// After this long without a response, writes are no longer preceded by probes.
 const MAX_PROBED_SILENCE: Duration = Duration::from_secs(1);
-/// The number of reports that a [`PortWatch`] buffers. It loses the oldest ones beyond that.
-const REPORT_CAPACITY: usize = 64;
-
-/// Connects the probes of all connections with all watches.
-#[derive(Clone, Debug)]
-pub(super) struct PortWatchers {
-    /// The number of watches that select each peer.
-    selected: watch::Sender<BTreeMap<NodeId, usize>>,
-    closed: broadcast::Sender<NodeId>,
-}
-
-impl Default for PortWatchers {
-    fn default() -> PortWatchers {
-        PortWatchers {
-            selected: watch::Sender::default(),
-            closed: broadcast::Sender::new(REPORT_CAPACITY),
-        }
-    }
-}
-
-impl PortWatchers {
-    /// Tells all watches that the port of `peer` is closed.
-    pub(super) fn report(&self, peer: NodeId, metrics: &PeerMetrics) {
-        info!(peer = peer.0, "peer port is closed, its process has probably exited");
-        metrics.port_closed.inc();
-        // An error means that there is no watch.
-        let _ = self.closed.send(peer);
-    }
-
-    pub(super) fn subscribe(&self) -> PortWatch {
-        PortWatch {
-            watchers: self.clone(),
-            closed: self.closed.subscribe(),
-            selected: None,
-        }
-    }
-}
-
-/// Receives the peers whose UDP port was found closed, which means that their process has probably exited.
-#[derive(Debug)]
-pub struct PortWatch {
-    watchers: PortWatchers,
-    closed: broadcast::Receiver<NodeId>,
-    selected: Option<NodeId>,
-}
-
-impl PortWatch {
-    /// Selects the peer to probe periodically. Watches that select the same peer share its probes.
-    pub fn select(&mut self, peer: Option<NodeId>) {
-        let previous = std::mem::replace(&mut self.selected, peer);
-        if previous == peer {
-            return;
-        }
-        self.watchers.selected.send_modify(|counts| {
-            if let Some(count) = previous.and_then(|previous| counts.get_mut(&previous)) {
-                *count -= 1;
-            }
-            if let Some(peer) = peer {
-                *counts.entry(peer).or_default() += 1;
-            }
-            counts.retain(|_, count| *count > 0);
-        });
-    }
-
-    /// Waits for the next peer with a closed port, which need not be the selected one. Safe to cancel.
-    pub async fn closed(&mut self) -> NodeId {
-        loop {
-            // This watch holds a sender, so the only possible error is that old reports were lost.
-            if let Ok(peer) = self.closed.recv().await {
-                return peer;
-            }
-        }
-    }
-}
-
-impl Drop for PortWatch {
-    fn drop(&mut self) {
-        self.select(None);
-    }
-}
 
 /// Probes the address of one outbound connection.
 #[derive(Debug)]
@@ -157,11 +72,11 @@ impl PortProbe {
     }
 
     /// Probes `peer` while a watch selects it, and reports refusals. Never returns.
-    pub(super) async fn run(&self, peer: NodeId, watchers: &PortWatchers, metrics: &PeerMetrics) {
-        let mut selected = watchers.selected.subscribe();
+    pub(super) async fn run(&self, peer: NodeId, watchers: &FailureWatchers, metrics: &PeerMetrics) {
         loop {
             let probe_periodically = async {
-                while selected.wait_for(|counts| counts.contains_key(&peer)).await.is_ok() {
+                loop {
+                    watchers.wait_until_selected(peer).await;
                     self.send();
                     sleep(PROBE_INTERVAL).await;
                 }
@@ -171,7 +86,7 @@ impl PortProbe {
                 () = self.refused.notified() => {}
                 () = self.wait_for_refusal() => {}
             }
-            watchers.report(peer, metrics);
+            watchers.report(FailureHint::PortClosed(peer), metrics);
             sleep(REPORT_INTERVAL).await;
             // Discard the refusals that have arrived meanwhile.
             let _ = (self.socket.take_error(), self.refused.notified().now_or_never());
@@ -199,16 +114,22 @@ impl PortProbe {
 
 /// Opens a socket on a free port that is connected to `peer`, so that it receives ICMP errors.
 pub(super) fn connect(local: IpAddr, peer: SocketAddr) -> io::Result<UdpSocket> {
+    let (local, peer) = socket_addresses(local, peer);
+    let socket = std::net::UdpSocket::bind(local)?;
+    socket.connect(peer)?;
+    socket.set_nonblocking(true)?;
+    UdpSocket::from_std(socket)
+}
+
+/// Returns the two addresses for a socket on a free port of `local` that connects to `peer`, in the same IP version.
+pub(super) fn socket_addresses(local: IpAddr, peer: SocketAddr) -> (SocketAddr, SocketAddr) {
     let peer = canonical(peer);
     let local = match (local.to_canonical(), peer) {
         (IpAddr::V6(_), SocketAddr::V4(_)) => Ipv4Addr::UNSPECIFIED.into(),
         (IpAddr::V4(_), SocketAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
         (local, _) => local,
     };
-    let socket = std::net::UdpSocket::bind((local, 0))?;
-    socket.connect(peer)?;
-    socket.set_nonblocking(true)?;
-    UdpSocket::from_std(socket)
+    ((local, 0).into(), peer)
 }
 
 /// Tracks the writes to a peer since anything was last received from it.
@@ -267,18 +188,5 @@ mod tests {
             let probes = unanswered.record_write(begun + millis(at), received, || millis(10));
             assert_eq!(probes, expected, "at {at} ms");
         }
-    }
-
-    #[test]
-    fn a_peer_is_probed_until_the_last_watch_deselects_it() {
-        let watchers = PortWatchers::default();
-        let probed = || watchers.selected.borrow().keys().map(|peer| peer.0).collect::<Vec<_>>();
-        let (mut first, mut second) = (watchers.subscribe(), watchers.subscribe());
-        first.select(Some(NodeId(2)));
-        second.select(Some(NodeId(2)));
-        first.select(Some(NodeId(3)));
-        assert_eq!(probed(), [2, 3]);
-        drop(second);
-        assert_eq!(probed(), [3]);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
+use control::host_silence::ProbeTiming;
 use quorum::NodeId;
 
 use super::{
@@ -84,6 +85,8 @@ pub struct TransportSettings {
     pub congestion: CongestionControl,
     /// Whether this node uses and forwards detours.
     pub detours: DetourMode,
+    /// The timing of the probes of watched peers' hosts, or `None` to send none.
+    pub host_probes: Option<ProbeTiming>,
     /// A connection is closed if nothing arrives on it for this long.
     pub idle_timeout: Duration,
     /// The interval at which the dialling side sends keep-alives. It should be well below a third of `idle_timeout`.
@@ -132,6 +135,7 @@ impl TransportSettings {
             max_frame: MAX_FRAME,
             congestion: CongestionControl::Rate,
             detours: DetourMode::On,
+            host_probes: None,
             idle_timeout: Duration::from_secs(5),
             keep_alive: Duration::from_secs(1),
             backoff_min: Duration::from_millis(50),

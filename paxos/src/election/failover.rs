@@ -1,4 +1,4 @@
-//! The timing of the first election attempt after a leader has fallen silent (rules E8, E9).
+//! The timing of the first election attempt after a leader has fallen silent (rules E8, E9, E17).
 //!
 //! E8: ballots cannot split votes, so the first attempt needs no random wait. Each node computes its own delay from its
 //! reluctance, its distance from the lost leader and its position among the possible leaders. The pre-vote of the first
@@ -7,6 +7,10 @@
 //! E9: a closed port is only a hint that the leader's process has exited, because firewalls send the same signal. The
 //! hint shortens the silence that is required, but never replaces it: the requester of a pre-vote and every member that
 //! grants it must each have missed a heartbeat. Once a hint has proved false, further hints are ignored for a while.
+//!
+//! E17: the silence of the leader's host is a weaker hint, because a short network outage looks the same. The campaign
+//! waits longer, and until it starts the node keeps its leader, so that clients do not notice a false hint. Any message
+//! from the leader refutes the hint, without affecting later ones.
 
 use core::hash::{Hash, Hasher};
 use core::time::Duration;
@@ -28,6 +32,15 @@ const STOPPING_WAIT_STEPS: u32 = 5;
 /// For this many election timeouts, a node remembers a false hint, and which leader it has lost.
 const MEMORY_TIMEOUTS: u32 = 10;
 
+/// A reason to believe that the leader has failed, before its election timeout has expired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FailureHint {
+    /// E9: its port is closed.
+    PortClosed,
+    /// E17: its host does not respond.
+    HostSilent,
+}
+
 /// The state of the first election attempt after the current leader's silence.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Failover {
@@ -39,12 +52,12 @@ pub(super) struct Failover {
     is_first_attempt: bool,
     /// Whether this node has already postponed its first attempt for another node's pre-vote.
     has_yielded: bool,
-    /// E9: when the leader's port was reported closed.
-    hinted_at: Option<Time>,
+    /// E9, E17: the hint about the leader, and when it was reported.
+    hint: Option<(FailureHint, Time)>,
     /// E9: the lowest reluctance that a successor can have, according to the last hint.
     min_reluctance: u32,
-    /// E9: hints are ignored until this time.
-    ignores_hints_until: Time,
+    /// E9: closed ports are ignored until this time.
+    ignores_closed_ports_until: Time,
 }
 
 /// This state affects only durations, which are all zero in the model checker.
@@ -70,19 +83,36 @@ impl Context {
     /// E9: returns the silence after which a node with a hint starts its pre-vote. The margin over
     /// [`Context::hinted_grant_silence`] covers members that heard from the leader a little later. The campaign must follow
     /// within a heartbeat interval, for which the other nodes yield.
-    fn hinted_pre_vote_silence(&self) -> Duration {
-        let timeout = self.options.election_timeout;
-        (self.hinted_grant_silence() + timeout / 100).max(timeout / 10)
+    fn hinted_pre_vote_silence(&self, hint: FailureHint) -> Duration {
+        let before_campaign = self.hinted_silence(hint) - self.options.heartbeat_interval;
+        (self.hinted_grant_silence() + self.options.election_timeout / 100).max(before_campaign)
     }
 
-    /// E9: returns the silence after which a node with a hint may campaign. The pre-vote's round trip overlaps with it.
-    fn hinted_silence(&self) -> Duration {
-        self.options.heartbeat_interval + self.options.election_timeout / 10
+    /// E9, E17: returns the silence after which a node with a hint may campaign. The pre-vote's round trip overlaps
+    /// with it.
+    fn hinted_silence(&self, hint: FailureHint) -> Duration {
+        let (heartbeat, timeout) = (self.options.heartbeat_interval, self.options.election_timeout);
+        match hint {
+            FailureHint::PortClosed => heartbeat + timeout / 10,
+            FailureHint::HostSilent => (heartbeat + timeout * 3 / 20).max(timeout / 4),
+        }
     }
 
-    /// E8: returns the delay for this node's distance from `leader` and its position among the possible successors. The
-    /// nodes of the leader's region come first, and the configuration's order breaks ties.
-    fn succession_delay(&self, leader: NodeId) -> Duration {
+    /// E8: returns the delay for this node's distance from `leader`. Within a region there is none, because the measured
+    /// round trip mostly reflects pauses of the two processes.
+    fn distance_delay(&self, leader: NodeId) -> Duration {
+        let configuration = self.configurations.newest();
+        let region = |node| configuration.member(node).map(|member| member.region.as_str());
+        if region(self.me().node) == region(leader) {
+            Duration::ZERO
+        } else {
+            self.round_trip(leader) / 2
+        }
+    }
+
+    /// E8: returns the delay for this node's position among the possible successors of `leader`. The nodes of the
+    /// leader's region come first, and the configuration's order breaks ties.
+    fn position_delay(&self, leader: NodeId) -> Duration {
         let configuration = self.configurations.newest();
         let region = |node| configuration.member(node).map(|member| member.region.as_str());
         let me = self.me().node;
@@ -102,14 +132,7 @@ impl Context {
             };
             position += u32::from(is_ahead && other.node != leader);
         }
-
-        // Within a region, the measured round trip mostly reflects pauses of the two processes.
-        let distance = if is_remote {
-            self.round_trip(leader) / 2
-        } else {
-            Duration::ZERO
-        };
-        distance + self.options.election_timeout / 100 * position
+        self.options.election_timeout / 100 * position
     }
 }
 
@@ -119,9 +142,12 @@ impl Failover {
     pub(super) fn on_leader_heard(&mut self, cx: &Context, ballot: Ballot) -> Time {
         if self.followed.is_none_or(|(followed, _)| followed != ballot) {
             self.on_leader_replaced(cx, ballot.leader);
-            self.ignores_hints_until = Time::ZERO;
-        } else if self.hinted_at.is_some_and(|at| cx.now.since(at) > cx.hinted_silence()) {
+            self.ignores_closed_ports_until = Time::ZERO;
+        } else if self.hint.is_some_and(|(hint, at)| match hint {
             // A message that was in flight when the port closed would have arrived by now.
+            FailureHint::PortClosed => cx.now.since(at) > cx.hinted_silence(hint),
+            FailureHint::HostSilent => true,
+        }) {
             self.discard_hint(cx);
         }
 
@@ -142,20 +168,30 @@ impl Failover {
         self.lost.take_if(|(node, _)| *node == successor);
     }
 
-    /// E9: records that the port of `node` is closed. Returns the new deadline of the first attempt, if the hint
-    /// concerns the leader and is not ignored.
-    pub(super) fn on_port_closed(&mut self, cx: &Context, node: NodeId, min_reluctance: u32) -> Option<Time> {
+    /// E9, E17: records a hint about `node`. Returns the new deadline of the first attempt, if the hint concerns the
+    /// leader and is not ignored. A closed port replaces a silent host, and nothing replaces a closed port.
+    pub(super) fn on_hint(
+        &mut self,
+        cx: &Context,
+        node: NodeId,
+        hint: FailureHint,
+        min_reluctance: u32,
+    ) -> Option<Time> {
         let (ballot, _) = self.followed?;
-        if ballot.leader != node || !self.is_first_attempt || self.has_yielded || self.hinted_at.is_some() {
+        let adds_nothing = self.has_hint(hint) || self.has_hint(FailureHint::PortClosed);
+        if ballot.leader != node || !self.is_first_attempt || self.has_yielded || adds_nothing {
             return None;
         }
 
-        if cx.now < self.ignores_hints_until && !mutated(Mutant::FalseHintForgotten) {
-            self.discard_hint(cx);
+        if hint == FailureHint::PortClosed
+            && cx.now < self.ignores_closed_ports_until
+            && !mutated(Mutant::FalseHintForgotten)
+        {
+            self.ignore_closed_ports(cx);
             return None;
         }
 
-        self.hinted_at = Some(cx.now);
+        self.hint = Some((hint, cx.now));
         self.min_reluctance = min_reluctance;
         Some(self.deadline(cx))
     }
@@ -168,10 +204,16 @@ impl Failover {
         Some(self.deadline(cx).max(cx.now))
     }
 
-    /// E9: drops the hint, and ignores further ones for a while.
+    /// E9, E17: drops a hint that has proved false.
     fn discard_hint(&mut self, cx: &Context) {
-        self.hinted_at = None;
-        self.ignores_hints_until = cx.now + cx.options.election_timeout * MEMORY_TIMEOUTS;
+        if self.has_hint(FailureHint::PortClosed) {
+            self.ignore_closed_ports(cx);
+        }
+        self.hint = None;
+    }
+
+    fn ignore_closed_ports(&mut self, cx: &Context) {
+        self.ignores_closed_ports_until = cx.now + cx.options.election_timeout * MEMORY_TIMEOUTS;
     }
 
     /// E9: handles a pre-vote that has failed. If it was started by a hint, returns the deadline that the first attempt
@@ -188,22 +230,22 @@ impl Failover {
     /// Ends the first attempt. Until a leader is heard from again, all waits are random (E2).
     pub(super) fn end_first_attempt(&mut self) {
         self.is_first_attempt = false;
-        self.hinted_at = None;
+        self.hint = None;
     }
 
-    /// E9: returns whether a pre-vote that starts now reports a closed port.
+    /// E9: returns whether a pre-vote that starts now is due to a hint.
     pub(super) fn is_hinted(&self) -> bool {
-        self.is_first_attempt && self.hinted_at.is_some()
+        self.hint.is_some()
     }
 
-    /// E9: returns until when a pre-vote that reports a closed port waits for a late heartbeat, if it still does.
-    pub(super) fn awaits_heartbeat_until(&self, cx: &Context) -> Option<Time> {
-        if !self.is_hinted() {
-            return None;
-        }
+    pub(super) fn has_hint(&self, hint: FailureHint) -> bool {
+        self.hint.is_some_and(|(own, _)| own == hint)
+    }
 
-        let (_, heard) = self.followed?;
-        let until = heard + cx.hinted_silence() + self.rank_delay(cx)?;
+    /// E9: returns until when a pre-vote that is due to a hint waits for a late heartbeat, if it still does.
+    pub(super) fn awaits_heartbeat_until(&self, cx: &Context) -> Option<Time> {
+        let ((hint, _), (_, heard)) = (self.hint?, self.followed?);
+        let until = heard + cx.hinted_silence(hint) + self.rank_delay(cx)?;
         (cx.now < until).then_some(until)
     }
 
@@ -231,22 +273,28 @@ impl Failover {
             return Some(Duration::ZERO);
         }
 
-        let reluctance_delay = match self.hinted_at {
+        let reluctance_delay = match self.hint {
             Some(_) => cx.options.election_timeout / 20 * cx.wait_steps().saturating_sub(self.min_reluctance),
             None => cx.options.election_timeout / 10 * cx.wait_steps(),
         };
-        Some(reluctance_delay + cx.succession_delay(ballot.leader))
+        Some(reluctance_delay + cx.distance_delay(ballot.leader) + cx.position_delay(ballot.leader))
     }
 
     /// Returns when the first attempt is due. Without a hint, the wait includes one more heartbeat interval, so that
     /// the election timeouts of the other members have expired when the pre-vote reaches them.
     fn deadline(&self, cx: &Context) -> Time {
         let heard = self.followed.map_or(cx.now, |(_, heard)| heard);
-        let silent_enough = match self.hinted_at {
-            Some(hinted_at) => hinted_at.max(heard + cx.hinted_pre_vote_silence()),
-            None => heard + cx.effective_timeout() + cx.options.heartbeat_interval,
+        let rank = self.rank_delay(cx).unwrap_or_default();
+        let Some((hint, hinted_at)) = self.hint else {
+            return heard + cx.effective_timeout() + cx.options.heartbeat_interval + rank;
         };
-        silent_enough + self.rank_delay(cx).unwrap_or_default()
+
+        // The probes of a host have taken a round trip, so a distant node has already waited longer.
+        let waited = match (hint, self.followed) {
+            (FailureHint::HostSilent, Some((ballot, _))) => cx.distance_delay(ballot.leader),
+            _ => Duration::ZERO,
+        };
+        (hinted_at + rank.saturating_sub(waited)).max(heard + cx.hinted_pre_vote_silence(hint) + rank)
     }
 
     /// Returns whether `node` was a leader that has recently been replaced after falling silent, and so is probably

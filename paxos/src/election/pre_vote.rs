@@ -1,5 +1,5 @@
 //! The pre-vote, with which a node checks that others have lost the leader too before it raises its ballot (rules E1,
-//! E8, E9).
+//! E8, E9, E17).
 //!
 //! A node denies a pre-vote if it hears from a healthy leader or a candidate, is a candidate itself, or has trimmed
 //! slots that the requester lacks. A pre-vote also exchanges the two nodes' chosen prefixes, and the node that is behind
@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use quorum::Phase;
 
 use super::Role;
+use super::failover::FailureHint;
 use crate::ballot::Slot;
 use crate::event::Event;
 use crate::message::{self, Canvass, MemberId, TransferStep};
@@ -28,8 +29,8 @@ pub(crate) struct PreVote {
     /// The attempt as it appears in the requests.
     attempt: u64,
     started: Time,
-    /// E9: when the request is repeated to the members that have not granted it. Only a pre-vote that reports a closed
-    /// port is repeated, because it may reach a member just before that member has missed a heartbeat.
+    /// E9: when the request is repeated to the members that have not granted it. Only a pre-vote that is due to a
+    /// hint is repeated, because it may reach a member just before that member has missed a heartbeat.
     resend_at: Time,
     /// The members that granted the pre-vote, because they have lost the leader too.
     granted: Vec<MemberId>,
@@ -62,7 +63,10 @@ impl Replica {
     /// E1: before raising its ballot, a node checks that a phase-1 quorum has lost the leader too. Otherwise a single
     /// node with a bad link could keep deposing a healthy leader.
     pub(super) fn start_pre_vote(&mut self) {
-        self.on_leader_timeout();
+        // E17: the leader may be back before the campaign, so requests still go to it.
+        if !self.election.failover.has_hint(FailureHint::HostSilent) {
+            self.on_leader_timeout();
+        }
         wrong!(CanvassSkipped => return self.campaign(None));
 
         self.election.attempt += 1;
@@ -256,6 +260,7 @@ impl Replica {
             && self.watermarks.is_trusted(&self.cx)
             && self.election.failover.awaits_heartbeat_until(&self.cx).is_none()
         {
+            self.on_leader_timeout();
             self.campaign(None);
         }
     }

@@ -44,7 +44,6 @@ use control::leadership::min_successor_reluctance;
 use control::vote_check::VoteChecks;
 use paxos::effect::{Input, Output, Write};
 use paxos::{DiskSpace, Outcome, PeerPath, RejectionReason, Replica, Slot, Time};
-use quorum::NodeId;
 use status::{DiskStatus, Role};
 use storage::journal::{AppendError, Journal};
 use tokio::sync::{Notify, mpsc, watch};
@@ -63,7 +62,7 @@ pub use vote_status::VOTE_REPORTS_SINCE;
 
 use base::clock::Clock;
 use transport::wire::{RELAYS_SINCE, VALUE_LOG_SINCE, VALUE_ROWS_SINCE};
-use transport::{InboundFrames, PortWatch, Transport};
+use transport::{FailureHint, FailureWatch, InboundFrames, Transport, WatchedPeer};
 
 use crate::guard::JournalErrorHandler;
 use crate::leases::LeaseTable;
@@ -97,8 +96,8 @@ pub struct Driver {
     pub transport: Transport,
     /// The transport's loss counts that were last reported to the core.
     pub loss_counts: LossCounts,
-    /// Has the leader's port probed, to detect that its process has exited.
-    pub ports: PortWatch,
+    /// Has the leader probed, to detect that its process has exited or its machine has failed.
+    pub leader_watch: FailureWatch,
     /// The peers of this log.
     pub peers: LogPeers,
     /// Frames from peers. The next driver inherits this channel.
@@ -218,16 +217,15 @@ impl Driver {
         self.publish();
     }
 
-    fn report_closed_port(&mut self, now: Time, peer: NodeId) {
+    fn report_failure_hint(&mut self, now: Time, hint: FailureHint) {
+        let (FailureHint::PortClosed(node) | FailureHint::HostSilent(node)) = hint;
         let members = self.replica.configuration().members();
-        let min_reluctance = min_successor_reluctance(peer, members, &self.publisher.status.borrow().home);
-        self.replica.handle_input(
-            now,
-            Input::PortClosed {
-                node: peer,
-                min_reluctance,
-            },
-        );
+        let min_reluctance = min_successor_reluctance(node, members, &self.publisher.status.borrow().home);
+        let input = match hint {
+            FailureHint::PortClosed(_) => Input::PortClosed { node, min_reluctance },
+            FailureHint::HostSilent(_) => Input::HostSilent { node, min_reluctance },
+        };
+        self.replica.handle_input(now, input);
     }
 
     /// Returns when the driver must wake up even if no input arrives.
@@ -438,7 +436,10 @@ impl Driver {
         self.publisher
             .publish(&self.replica, &self.transport, &self.peers, unwritten);
         let status = self.publisher.status.borrow();
-        self.ports.select(status.leader);
+        self.leader_watch.select(status.leader.map(|node| WatchedPeer {
+            node,
+            heartbeat_interval: self.publisher.settings.heartbeat_interval(),
+        }));
         self.metrics.update(&status);
         self.throttle.limit_writes(status.write_limit);
         let difference = self.replica.clock_difference();

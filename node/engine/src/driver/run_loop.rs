@@ -5,10 +5,9 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use paxos::effect::Input;
 use paxos::{DiskSpace, Slot, Time};
-use quorum::NodeId;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
-use transport::InboundFrames;
+use transport::{FailureHint, InboundFrames};
 
 use super::signals::Signal;
 use super::{Driver, DriverError, ExitReason};
@@ -28,7 +27,7 @@ struct InputBatch {
     internal: Vec<Input>,
     frames: Vec<InboundFrames>,
     requests: Vec<Input>,
-    closed_port: Option<NodeId>,
+    failure_hint: Option<FailureHint>,
 }
 
 impl InputBatch {
@@ -37,7 +36,7 @@ impl InputBatch {
             internal: Vec::with_capacity(MAX_STEPS),
             frames: Vec::with_capacity(MAX_STEPS),
             requests: Vec::with_capacity(MAX_STEPS),
-            closed_port: None,
+            failure_hint: None,
         }
     }
 }
@@ -94,7 +93,7 @@ impl Driver {
     fn on_signal(&mut self, signal: Signal, batch: &mut InputBatch) -> Option<ExitReason> {
         match signal {
             Signal::Exit(reason) => return Some(reason),
-            Signal::PortClosed(peer) => batch.closed_port = Some(peer),
+            Signal::PeerFailed(hint) => batch.failure_hint = Some(hint),
             Signal::PeriodicTasksDue => {
                 self.run_periodic_tasks();
                 // C4: a repair trims the journal, which lacks the newest configuration while the disk is full.
@@ -119,8 +118,8 @@ impl Driver {
             self.receive(now, inbound);
         }
         // The peer's last frames come first, because they would refute the hint.
-        if let Some(peer) = batch.closed_port.take() {
-            self.report_closed_port(now, peer);
+        if let Some(hint) = batch.failure_hint.take() {
+            self.report_failure_hint(now, hint);
         }
         for request in batch
             .requests

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use base::timer::coalesced_interval;
 use futures_util::stream::{BoxStream, SelectAll, StreamExt, once, select_all, unfold};
-use quorum::NodeId;
 use tokio::sync::watch;
+use transport::FailureHint;
 
 use super::{Driver, ExitReason};
 
@@ -20,8 +20,8 @@ const KEYSPACE_STATUS_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) enum Signal {
     Exit(ExitReason),
-    /// The process of this peer has probably exited.
-    PortClosed(NodeId),
+    /// A peer has probably failed.
+    PeerFailed(FailureHint),
     PeriodicTasksDue,
     /// A connection was replaced, so messages may have been lost.
     Reconnected,
@@ -43,8 +43,8 @@ impl Driver {
                 }
             })
         });
-        let ports = unfold(self.transport.watch_ports(), |mut ports| async {
-            Some((Signal::PortClosed(ports.closed().await), ports))
+        let failures = unfold(self.transport.watch_failures(), |mut failures| async {
+            Some((Signal::PeerFailed(failures.next().await), failures))
         });
         let period = match settings.keyspace {
             None => STATUS_INTERVAL,
@@ -72,7 +72,7 @@ impl Driver {
         });
         select_all([
             exit.boxed(),
-            ports.boxed(),
+            failures.boxed(),
             ticks.boxed(),
             reconnections.boxed(),
             peers.boxed(),

@@ -66,6 +66,7 @@ impl SettingsList {
         self.add("certificates.key_file", settings.certificates.key.display());
         self.add_debug("peers.congestion_control", settings.congestion);
         self.add_debug("peers.detours", settings.detours);
+        self.add_debug("peers.host_probes", settings.host_probes);
         self.add_list("dial", settings.dial.iter().map(|(node, at)| format!("{node}={at}")));
     }
 

@@ -122,7 +122,7 @@ impl<'a> DriverBuilder<'a> {
         tasks.spawn(clock_difference::persist(settings.data_dir.clone(), differences).in_current_span());
         let mut driver = Driver {
             loss_counts: LossCounts::default(),
-            ports: node.transport.watch_ports(),
+            leader_watch: node.transport.watch_failures(),
             peers: LogPeers::new(settings, log.me, node.peers.clone()),
             replica,
             journal: log.journal.clone(),

@@ -1,7 +1,5 @@
 //! Derives the options of a group from the settings.
 
-use std::time::Duration;
-
 use base::clock::unix_time;
 use control::leadership::base_reluctance;
 use engine::memory::QueueLimits;
@@ -40,7 +38,7 @@ pub(super) fn options(settings: &Settings, me: MemberId, boot: u64, home: &str, 
         boot,
         genesis: settings.genesis.clone(),
         introduced: settings.introduced.clone(),
-        heartbeat_interval: heartbeat_interval(settings),
+        heartbeat_interval: settings.heartbeat_interval(),
         heartbeats_together: true,
         election_timeout: timing.election_timeout,
         reluctance: base_reluctance(settings.reluctance, region, home),
@@ -63,17 +61,6 @@ pub(super) fn options(settings: &Settings, me: MemberId, boot: u64, home: &str, 
         trim_step: 512,
         trim_bytes: TRIM_BYTES,
         page_bytes: 1 << 20,
-    }
-}
-
-/// Returns the heartbeat interval. Keyspaces other than `default` use twice the configured interval, because there may
-/// be many of them. The increase is capped so that five heartbeats still fit into an election timeout.
-fn heartbeat_interval(settings: &Settings) -> Duration {
-    let timing = &settings.timing;
-    let interval = timing.heartbeat_interval;
-    match settings.keyspace {
-        None => interval,
-        Some(_) => (interval * 2).min(timing.election_timeout / 5).max(interval),
     }
 }
 

@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 use super::links::{self, LinkReport, LinkState};
 use super::message::DetourMessage;
 use super::socket::{DetourAddress, Packet};
-use crate::DetourMode;
 use crate::handle::SharedState;
+use crate::{DetourMode, FailureHint};
 
 /// Sends the endpoint's `packets` to their forwarders, and this node's reports to its peers, until shutdown.
 pub(crate) async fn run(shared: Arc<SharedState>, mut packets: mpsc::Receiver<Packet>) {
@@ -51,7 +51,9 @@ pub(crate) fn on_frame(shared: &SharedState, from: NodeId, is_direct: bool, fram
         }
         DetourMessage::PortClosed(node) => {
             if let Some(link) = shared.link(node).filter(|link| link.forwarder() == Some(from)) {
-                shared.port_watchers.report(node, &link.metrics);
+                shared
+                    .failure_watchers
+                    .report(FailureHint::PortClosed(node), &link.metrics);
             }
         }
     }
@@ -80,9 +82,11 @@ fn on_report(shared: &SharedState, from: NodeId, node: NodeId, report: LinkRepor
 
 /// Reports a closed port to the nodes without a direct path to it, because they cannot probe it. Never returns.
 async fn announce_closed_ports(shared: &SharedState) {
-    let mut ports = shared.port_watchers.subscribe();
+    let mut failures = shared.failure_watchers.subscribe();
     loop {
-        let closed = ports.closed().await;
+        let FailureHint::PortClosed(closed) = failures.next().await else {
+            continue;
+        };
         for (node, (report, _)) in shared.detours.reports.current() {
             if report.state(closed).is_some_and(|state| state != LinkState::Direct) {
                 send(shared, node, DetourMessage::PortClosed(closed));

@@ -1,0 +1,302 @@
+//! Detects that a watched peer's machine or network has failed, long before its connection times out.
+//!
+//! A [probe](connect) asks the peer's kernel, which responds even while the process is overloaded or frozen.
+//! [`control::host_silence`] decides the timing, and whether a silent host is reported.
+//!
+//! | a probe is sent | purpose |
+//! |---|---|
+//! | every [`PATH_TEST_INTERVAL`] | Silence means something only on a path that carries probes. |
+//! | when a heartbeat is overdue | If no probe is answered and no frame arrives, the host is silent. |
+//! | for a short time after that | A response shows that the outage was short. |
+
+mod connect;
+
+use std::{
+    net::SocketAddr,
+    sync::atomic::{AtomicU64, Ordering},
+    time::{Duration, Instant},
+};
+
+use control::host_silence::{HostProbeState, PROBES, ProbeTiming, Suspension};
+use parking_lot::Mutex;
+use paxos::Time;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::{FailureHint, handle::SharedState, link::PeerLink};
+use connect::{Probe, ProbeResult};
+
+/// The time between two tests of the path to a watched peer.
+const PATH_TEST_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a test checks its probe, and how soon a test without a result is repeated.
+const PATH_TEST_STEP: Duration = Duration::from_millis(100);
+/// The number of steps after which a test's probe is unanswered. The kernel repeats a lost probe after a second.
+const PATH_TEST_STEPS: u32 = 25;
+/// On a path with a shorter round trip, the host's answers cannot be told from those of a proxy.
+const MIN_DISTANT_ROUND_TRIP: Duration = Duration::from_millis(4);
+/// The number of times that a silent host is probed again, to find out whether its outage is short.
+const OUTAGE_PROBES: u32 = 10;
+
+/// What a node knows about one peer's host.
+#[derive(Debug)]
+pub(super) struct HostRecord {
+    created: Instant,
+    /// When bytes last arrived from the peer, in microseconds since `created`.
+    received_at: AtomicU64,
+    /// The result of the last test of the path, while the peer is watched.
+    path: Mutex<Option<PathTest>>,
+}
+
+impl Default for HostRecord {
+    fn default() -> HostRecord {
+        HostRecord {
+            created: Instant::now(),
+            received_at: AtomicU64::new(0),
+            path: Mutex::new(None),
+        }
+    }
+}
+
+impl HostRecord {
+    pub(super) fn record_received(&self) {
+        let micros = self.created.elapsed().as_micros() as u64;
+        self.received_at.store(micros, Ordering::Relaxed);
+    }
+
+    fn received_at(&self) -> Instant {
+        self.created + Duration::from_micros(self.received_at.load(Ordering::Relaxed))
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum PathTest {
+    Answered {
+        address: SocketAddr,
+        /// The connection's round trip at the time of the test.
+        round_trip: Duration,
+        /// Whether the answer came too early to be the host's.
+        is_intercepted: bool,
+    },
+    Blocked,
+    NoDirectPath,
+}
+
+/// The suspension of this node's reports, which the monitors of all peers share.
+#[derive(Debug)]
+pub(super) struct SharedSuspension {
+    created: Instant,
+    suspension: Mutex<Suspension>,
+}
+
+impl Default for SharedSuspension {
+    fn default() -> SharedSuspension {
+        SharedSuspension {
+            created: Instant::now(),
+            suspension: Mutex::default(),
+        }
+    }
+}
+
+impl SharedSuspension {
+    fn now(&self) -> Time {
+        Time::ZERO + self.created.elapsed()
+    }
+
+    fn is_active(&self) -> bool {
+        self.suspension.lock().is_active(self.now())
+    }
+}
+
+/// Probes the host of one peer while a watch selects it.
+#[derive(Clone, Copy)]
+pub(super) struct HostMonitor<'a> {
+    link: &'a PeerLink,
+    shared: &'a SharedState,
+}
+
+impl<'a> HostMonitor<'a> {
+    pub(super) fn new(link: &'a PeerLink, shared: &'a SharedState) -> HostMonitor<'a> {
+        HostMonitor { link, shared }
+    }
+
+    pub(super) fn state(self) -> Option<HostProbeState> {
+        if self.shared.settings.host_probes.is_none() {
+            let is_watched = self.shared.failure_watchers.is_selected(self.link.node);
+            return is_watched.then_some(HostProbeState::Off);
+        }
+        let path = (*self.link.host.path.lock())?;
+        Some(match path {
+            PathTest::Blocked => HostProbeState::Blocked,
+            PathTest::NoDirectPath => HostProbeState::NoDirectPath,
+            PathTest::Answered { is_intercepted, .. } if is_intercepted => HostProbeState::Intercepted,
+            PathTest::Answered { .. } if self.shared.host_suspension.is_active() => HostProbeState::Suspended,
+            PathTest::Answered { .. } => HostProbeState::Armed,
+        })
+    }
+
+    /// Never returns.
+    pub(super) async fn run(self) {
+        match &self.shared.settings.host_probes {
+            Some(timing) => _ = tokio::join!(self.test_path_while_watched(), self.detect_silence(timing)),
+            None => std::future::pending().await,
+        }
+    }
+
+    fn update_gauge(self) {
+        let is_armed = self.state() == Some(HostProbeState::Armed);
+        self.link.metrics.host_probe_armed.set(is_armed.into());
+    }
+
+    fn send_probe(self, address: SocketAddr) -> Probe {
+        Probe::send(self.shared.local_address.ip(), address)
+    }
+
+    async fn test_path_while_watched(self) {
+        let (watchers, peer) = (&self.shared.failure_watchers, self.link.node);
+        loop {
+            let heartbeat_interval = watchers.wait_until_selected(peer).await;
+            tokio::select! {
+                () = self.test_path_periodically(heartbeat_interval) => {}
+                () = watchers.wait_until_deselected(peer) => {}
+            }
+            *self.link.host.path.lock() = None;
+            self.update_gauge();
+        }
+    }
+
+    async fn test_path_periodically(self, heartbeat_interval: Duration) {
+        loop {
+            let result = self.test_path().await;
+            let mut interval = PATH_TEST_STEP;
+            // A failed test says nothing about the path if the peer itself has failed.
+            let is_heard = self.link.host.received_at().elapsed() < heartbeat_interval * 2;
+            if is_heard || matches!(result, PathTest::Answered { .. }) {
+                let previous = self.link.host.path.lock().replace(result);
+                if matches!(result, PathTest::Blocked) && !matches!(previous, Some(PathTest::Blocked)) {
+                    info!(
+                        peer = self.link.node.0,
+                        "TCP probes of the peer port get no answer, so the loss of this peer's machine is detected only by the election timeout"
+                    );
+                }
+                if !matches!(result, PathTest::NoDirectPath) {
+                    interval = PATH_TEST_INTERVAL;
+                }
+            }
+            self.update_gauge();
+            sleep(interval).await;
+        }
+    }
+
+    async fn test_path(self) -> PathTest {
+        let Some(address) = self.link.direct_address() else {
+            return PathTest::NoDirectPath;
+        };
+        let min_round_trip = self.link.min_round_trip().unwrap_or_default();
+        let sent = Instant::now();
+        let mut probe = self.send_probe(address);
+        // An answer within the first wait is not the host's, unless the peer is near or this task wakes up late.
+        let waits = [min_round_trip / 4]
+            .into_iter()
+            .chain((0..PATH_TEST_STEPS).map(|_| PATH_TEST_STEP));
+        for wait in waits {
+            if probe.result() == ProbeResult::Unanswered {
+                sleep(wait).await;
+            }
+            if probe.result() == ProbeResult::Answered {
+                return PathTest::Answered {
+                    address,
+                    round_trip: self.link.round_trip().unwrap_or(min_round_trip),
+                    is_intercepted: min_round_trip >= MIN_DISTANT_ROUND_TRIP && sent.elapsed() < min_round_trip / 2,
+                };
+            }
+        }
+        PathTest::Blocked
+    }
+
+    /// Returns the address at which the host has answered and its round trip, unless the link has since changed its path.
+    fn tested_path(self) -> Option<(SocketAddr, Duration)> {
+        let PathTest::Answered {
+            address, round_trip, ..
+        } = (*self.link.host.path.lock())?
+        else {
+            return None;
+        };
+        match self.link.round_trip() {
+            Some(latest) => (self.link.direct_address() == Some(address)).then_some((address, latest)),
+            // With a long election timeout, the connection to a failed host closes before the probes start.
+            None => Some((address, round_trip)),
+        }
+    }
+
+    async fn detect_silence(self, timing: &ProbeTiming) {
+        // When the peer was last heard before the latest probes, and the silence after which the next ones are sent.
+        let mut probed: Option<(Instant, Duration)> = None;
+        loop {
+            let heartbeat_interval = self.shared.failure_watchers.wait_until_selected(self.link.node).await;
+            let overdue = timing.first_probe_after(heartbeat_interval);
+            let heard = self.link.host.received_at();
+            let due = probed.filter(|(at, _)| *at == heard).map_or(overdue, |(_, due)| due);
+            if let Some(wait) = due.checked_sub(heard.elapsed()) {
+                sleep(wait.min(overdue)).await;
+                continue;
+            }
+
+            // This goes on even if an election deselects the peer, so that all followers learn of a short outage.
+            if let Some((address, round_trip)) = self.tested_path()
+                && self.is_silent(address, round_trip, heard, timing).await
+            {
+                self.on_silence(address, heard, timing).await;
+                probed = Some((heard, Duration::MAX));
+            } else {
+                // The host of a frozen process is probed less and less often.
+                probed = Some((heard, heard.elapsed() * 2));
+            }
+        }
+    }
+
+    /// Probes the host, and returns whether nothing has arrived from it since `heard`.
+    async fn is_silent(self, address: SocketAddr, round_trip: Duration, heard: Instant, timing: &ProbeTiming) -> bool {
+        let mut probes = Vec::new();
+        for number in 1..=PROBES {
+            probes.push(self.send_probe(address));
+            let in_flight = if number == PROBES { round_trip } else { Duration::ZERO };
+            sleep(timing.probe_interval() + in_flight).await;
+            if self.link.host.received_at() != heard
+                || probes.iter_mut().any(|probe| probe.result() != ProbeResult::Unanswered)
+            {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Reports a silent host unless reports are suspended, and suspends them if its outage turns out to be short.
+    async fn on_silence(self, address: SocketAddr, heard: Instant, timing: &ProbeTiming) {
+        let (peer, suspension) = (self.link.node, &self.shared.host_suspension);
+        if !suspension.is_active() {
+            let hint = FailureHint::HostSilent(peer);
+            self.shared.failure_watchers.report(hint, &self.link.metrics);
+        }
+
+        let interval = timing.short_outage() / OUTAGE_PROBES;
+        let mut probes = Vec::new();
+        for _ in 0..OUTAGE_PROBES {
+            probes.push(self.send_probe(address));
+            sleep(interval).await;
+            if self.link.host.received_at() != heard
+                || probes.iter_mut().any(|probe| probe.result() == ProbeResult::Answered)
+            {
+                let was_active = suspension.is_active();
+                let duration = suspension.suspension.lock().on_short_outage(suspension.now(), timing);
+                if !was_active {
+                    warn!(
+                        peer = peer.0,
+                        ?duration,
+                        "peer host is back after a short outage, suspending failover by host probes"
+                    );
+                }
+                return self.update_gauge();
+            }
+        }
+    }
+}
