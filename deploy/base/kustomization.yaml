@@ -20,4 +20,4 @@ images:
   # Replace by a digest of your registry: `kustomize edit set image synod=REGISTRY/synod@sha256:…` in your overlay.
   - name: synod
     newName: registry.example.com/synod
-    newTag: 0.6.0
+    newTag: 0.7.0

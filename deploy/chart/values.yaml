@@ -45,7 +45,7 @@ addedRegions: []
 # which allowed rolling updates and evictions.
 legacyRollingUpdate: null
 
-# Needs a tag or a digest: registry.example.com/synod:0.6.0
+# Needs a tag or a digest: registry.example.com/synod:0.7.0
 image: ""
 # Names of Secrets.
 imagePullSecrets: []

@@ -90,7 +90,7 @@ def install_charts(world: World, more_values: str) -> str:
 def upgrade(world: World) -> str:
     begun = time.monotonic()
     with record_outages(world) as away:
-        world.shell(block("synod:0.6.1"))
+        world.shell(block("synod:0.7.1"))
     made = world.created_since(begun)
     assert [(region, image) for region, _, image in made] == [(region, NEW) for region in ORDER for _ in range(3)], made
     assert max(map(len, away)) == 1, away

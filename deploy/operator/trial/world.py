@@ -20,8 +20,8 @@ MANUAL = "docs/operating/operator.md"
 REFERENCE = "docs/reference/behaviour/operator.md"
 REGIONS = ["us-east-1", "eu-west-1", "ap-northeast-1"]
 # The image of the adopted manifests, that of the manual's installation, and that of its upgrade.
-ADOPTED, OLD, NEW = (f"registry.example.com/synod:{tag}" for tag in ("0.1.0", "0.6.0", "0.6.1"))
-OPERATOR = "registry.example.com/synod-operator:0.6.0"
+ADOPTED, OLD, NEW = (f"registry.example.com/synod:{tag}" for tag in ("0.1.0", "0.7.0", "0.7.1"))
+OPERATOR = "registry.example.com/synod-operator:0.7.0"
 COMMAND_TIMEOUT_SECONDS = 1200
 RESOURCES = "/apis/synod.dev/v1alpha1/namespaces"
 CLUSTER = f"{RESOURCES}/synod/synodclusters/main"

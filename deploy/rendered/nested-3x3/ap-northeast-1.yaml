@@ -284,7 +284,7 @@ spec:
         - configMapRef:
             name: synod-security
             optional: true
-        image: registry.example.com/synod:0.6.0
+        image: registry.example.com/synod:0.7.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -479,7 +479,7 @@ spec:
             - status
             - /backups
             - --output=json
-            image: registry.example.com/synod:0.6.0
+            image: registry.example.com/synod:0.7.0
             imagePullPolicy: IfNotPresent
             name: verify
             resources:
@@ -513,7 +513,7 @@ spec:
                   key: user
                   name: synod-backup-user
                   optional: true
-            image: registry.example.com/synod:0.6.0
+            image: registry.example.com/synod:0.7.0
             imagePullPolicy: IfNotPresent
             name: save
             resources:

@@ -271,7 +271,7 @@ spec:
         - configMapRef:
             name: synod-security
             optional: true
-        image: registry.example.com/synod:0.6.0
+        image: registry.example.com/synod:0.7.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

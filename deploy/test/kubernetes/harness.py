@@ -18,7 +18,7 @@ from rig.polling import Poller
 CLUSTER = Path(__file__).resolve().with_name("cluster")
 NODES = "--selector app.kubernetes.io/name=synod"
 CHART_MANUAL = "deploy/chart/README.md"
-IMAGE, OLD_IMAGE = "registry.example.com/synod:0.6.0", "registry.example.com/synod:released"
+IMAGE, OLD_IMAGE = "registry.example.com/synod:0.7.0", "registry.example.com/synod:released"
 UPGRADE = "helm -n synod upgrade synod deploy/chart --reuse-values"
 ROLLOUT = "kubectl -n synod rollout status statefulset synod"
 ETCDCTL = "etcdctl --endpoints synod.synod.svc:2379"
