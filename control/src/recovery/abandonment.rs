@@ -6,11 +6,16 @@
 //!
 //! They show nothing if the recovery ran on a copy of a disk, or has a higher epoch after several attempts. So before a
 //! node outside the configuration can fence this one, the members are asked too.
+//!
+//! A member that is down cannot respond, but its watermark (A10) is remembered. A survivor sends nothing to the lost
+//! nodes after its seal, so if they remember more of its disk than it has sealed, the recovery ran on an older copy.
+//! That is either an exercise, or a real recovery from a volume snapshot. Only the address tells them apart: a node
+//! that responds at a member's address has taken that member's place, and its record applies.
 
 use std::collections::BTreeSet;
 use std::slice;
 
-use paxos::MemberId;
+use paxos::{DiskWatermark, MemberId};
 use quorum::{Configuration, Member, NodeId, Voters};
 
 use super::record::RecoveryRecord;
@@ -60,6 +65,32 @@ impl RecordRecipient<'_> {
             && !mutated(ControlMutant::AbandonedRecoveryApplies)
     }
 
+    /// Returns whether the first recovery that this node has missed ran only on copies of disks, whose originals have
+    /// stayed on this side. At least one survivor must be [`outdated`](RecoveryRecord::find_outdated_survivors). Each
+    /// other one must be among the `responders`, or this side must have removed or replaced it.
+    ///
+    /// This needs no quorum, so that it also protects a cluster whose nodes are starting.
+    #[must_use]
+    pub fn ran_on_copies(
+        &self,
+        peer: &RecoveryRecord,
+        outdated: &BTreeSet<NodeId>,
+        responders: &BTreeSet<NodeId>,
+    ) -> bool {
+        let Some(first) = peer.first_missed_by(self.record) else {
+            return false;
+        };
+
+        let survivors = peer.earlier_survivors.get(&first).unwrap_or(&peer.survivors);
+        let has_stayed =
+            |node: &NodeId| *node == self.disk.node || responders.contains(node) || outdated.contains(node);
+        !outdated.is_empty()
+            && survivors
+                .iter()
+                .all(|node| has_stayed(node) || self.has_dropped(peer, *node))
+            && !mutated(ControlMutant::CopiedDiskFences)
+    }
+
     /// A recovery of `default` demotes the disks that it excludes, so they vote only on their own side.
     fn was_admitted_by_lost_side(&self, peer: &RecoveryRecord) -> bool {
         let is_excluded_voter = |member: &Member| member.role.votes() && peer.excludes(member.node, member.incarnation);
@@ -77,14 +108,21 @@ impl RecordRecipient<'_> {
         let own = self.record.and_then(|own| own.logs.get(&own.cluster_id));
         let has_forked = default.epoch > own.filter(|_| !default.is_sealed).map_or(0, |own| own.epoch);
 
-        // Without such epochs, this node may merely be behind, and not know the survivors yet.
-        let later_epochs = default.epoch..=self.cluster.epoch().0;
-        let is_dropped = |node: &NodeId| match self.cluster.member(*node) {
-            Some(member) => later_epochs.contains(&member.incarnation.0),
-            None => !later_epochs.is_empty(),
+        has_forked && self.missed_survivors(peer).all(|node| self.has_dropped(peer, *node))
+    }
+
+    /// Returns whether this side has removed or replaced a survivor since the peer's recoveries have changed `default`.
+    fn has_dropped(&self, peer: &RecoveryRecord, survivor: NodeId) -> bool {
+        let Some(default) = peer.logs.get(&peer.cluster_id) else {
+            return false;
         };
 
-        has_forked && self.missed_survivors(peer).all(is_dropped)
+        // Without such epochs, this node may merely be behind, and not know the survivor yet.
+        let later_epochs = default.epoch..=self.cluster.epoch().0;
+        match self.cluster.member(survivor) {
+            Some(member) => later_epochs.contains(&member.incarnation.0),
+            None => !later_epochs.is_empty(),
+        }
     }
 
     /// Returns the survivors of the peer's recoveries that this node has missed.
@@ -96,6 +134,35 @@ impl RecordRecipient<'_> {
 }
 
 impl RecoveryRecord {
+    /// Returns the survivors that have sealed `default` behind the watermarks that a node has `remembered` of their
+    /// disks. `own` is that node's record. Only the first recovery that it has missed counts, because the disks have
+    /// advanced in another history since.
+    #[must_use]
+    pub fn find_outdated_survivors(
+        &self,
+        own: Option<&RecoveryRecord>,
+        remembered: &[(MemberId, DiskWatermark)],
+    ) -> BTreeSet<NodeId> {
+        let sealed = self.first_missed_by(own).and_then(|id| self.sealed_watermarks.get(&id));
+        let is_outdated = |(disk, sealed): &&(MemberId, DiskWatermark)| {
+            remembered
+                .iter()
+                .any(|(member, known)| member == disk && !sealed.covers(*known))
+        };
+        sealed
+            .into_iter()
+            .flatten()
+            .filter(is_outdated)
+            .map(|(disk, _)| disk.node)
+            .collect()
+    }
+
+    /// Returns the ID of the first of these recoveries that a node with the record `own` does not know.
+    fn first_missed_by(&self, own: Option<&RecoveryRecord>) -> Option<u64> {
+        let mut ids = self.generation.iter().copied();
+        ids.find(|id| own.is_none_or(|own| !own.generation.contains(id)))
+    }
+
     /// U8: returns the record that a node keeps when `sender` fences it. `cluster` is that node's configuration. A
     /// sender that has joined after the recovery counts as a survivor, because no other may be left to readmit it.
     #[must_use]

@@ -1,5 +1,7 @@
 //! Serializes types of the core, which does not depend on serde. For use with `#[serde(with = "encoded")]`.
 
+use std::collections::BTreeMap;
+
 use paxos::{Configurations, DiskWatermark, JournalEntry, MemberId, Slot};
 use quorum::{Incarnation, NodeId};
 use serde::de::{DeserializeOwned, Error as _};
@@ -85,7 +87,20 @@ impl Encoded for Vec<(MemberId, DiskWatermark)> {
     }
 }
 
-impl Encoded for std::collections::BTreeMap<Slot, JournalEntry> {
+impl<T: Encoded> Encoded for BTreeMap<u64, T> {
+    type Raw = Vec<(u64, T::Raw)>;
+
+    fn to_raw(&self) -> Self::Raw {
+        self.iter().map(|(key, value)| (*key, value.to_raw())).collect()
+    }
+
+    fn from_raw(raw: Self::Raw) -> Option<Self> {
+        let decode = |(key, value)| Some((key, T::from_raw(value)?));
+        raw.into_iter().map(decode).collect()
+    }
+}
+
+impl Encoded for BTreeMap<Slot, JournalEntry> {
     type Raw = Vec<(u64, Vec<u8>)>;
 
     fn to_raw(&self) -> Self::Raw {

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use paxos::{DiskWatermark, MemberId};
 use quorum::{Incarnation, Member, NodeId, Role};
 use serde::{Deserialize, Serialize};
 
 use super::changes::LogChanges;
+use super::encoded;
 use super::progress::RejoinProgress;
 
 /// The last recovery that a node knows.
@@ -31,6 +33,10 @@ pub struct RecoveryRecord {
     /// The nodes that the earlier recoveries have lost, with their keyspaces. Release 0.5 does not keep them.
     #[serde(default)]
     pub earlier_fenced: BTreeMap<NodeId, BTreeSet<String>>,
+    /// R14: the watermarks at which the survivors have sealed `default`, by the ID of each recovery that has sealed it.
+    /// Release 0.6 does not keep them.
+    #[serde(default, with = "encoded", skip_serializing_if = "BTreeMap::is_empty")]
+    pub sealed_watermarks: BTreeMap<u64, Vec<(MemberId, DiskWatermark)>>,
     /// The members that do not take part.
     pub lost: Vec<LostNode>,
     /// The logs, by ID.

@@ -201,7 +201,7 @@ impl ReplicaSummary {
         }
     }
 
-    fn watermark(&self) -> DiskWatermark {
+    pub(super) fn watermark(&self) -> DiskWatermark {
         self.watermarks.first().map(|(_, own)| *own).unwrap_or_default()
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use paxos::{DiskWatermark, MemberId};
 use quorum::{Configuration, NodeId, Phase, Role};
 use storage::machine::RecoveryCommand;
 
@@ -322,6 +323,7 @@ impl<'r> Survey<'r> {
                 .latest
                 .map(RecoveryRecord::list_fenced_keyspaces)
                 .unwrap_or_default(),
+            sealed_watermarks: self.sealed_watermarks(attempt, outcomes),
             progress: RejoinProgress::default(),
         };
 
@@ -332,6 +334,32 @@ impl<'r> Survey<'r> {
             self.latest.map(|latest| &latest.generation)
         );
         record
+    }
+
+    /// R14: returns the watermarks at which this attempt and the earlier ones have sealed `default`.
+    fn sealed_watermarks(
+        &self,
+        attempt: u64,
+        outcomes: &[KeyspaceOutcome],
+    ) -> BTreeMap<u64, Vec<(MemberId, DiskWatermark)>> {
+        let earlier = self.latest.map(|latest| latest.sealed_watermarks.clone());
+        let mut watermarks = earlier.unwrap_or_default();
+
+        // A replica that keeps running can still report a higher watermark to the lost nodes.
+        if outcomes
+            .first()
+            .is_some_and(|default| !default.installations.is_empty())
+        {
+            let replicas = self
+                .reports
+                .values()
+                .filter_map(|report| report.replicas.get(&self.cluster_id));
+            watermarks.insert(
+                attempt,
+                replicas.map(|replica| (replica.member, replica.watermark())).collect(),
+            );
+        }
+        watermarks
     }
 
     /// R21: returns what this attempt and the earlier ones have changed in each log.

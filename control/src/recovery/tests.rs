@@ -75,6 +75,7 @@ fn record(generation: &[u64], phase: RecoveryPhase, survivors: &[u64]) -> Recove
         logs: BTreeMap::new(),
         earlier_survivors: BTreeMap::new(),
         earlier_fenced: BTreeMap::new(),
+        sealed_watermarks: BTreeMap::new(),
         progress: RejoinProgress::default(),
     }
 }
@@ -398,6 +399,9 @@ fn the_stored_record_keeps_its_format() {
     let changes = serde_json::json!({
         "demoted": {"3": "voter", "4": "voter"}, "promoted": {}, "replaces_system": true, "home": "",
     });
+    // Release 0.6 lacks this field.
+    let sealed = std::mem::take(&mut record.sealed_watermarks);
+    assert_eq!(Vec::from_iter(sealed.into_keys()), [ATTEMPT]);
     // Release 0.5 lacks these two fields.
     let log = record.logs.get_mut(&DEFAULT).unwrap();
     assert_eq!(log.changes.take(), serde_json::from_value(changes).unwrap());

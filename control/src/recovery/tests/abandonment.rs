@@ -1,5 +1,7 @@
 //! Tests of the records that a node ignores (R14).
 
+use paxos::DiskWatermark;
+
 use super::*;
 use crate::mutant::{self, ControlMutant};
 
@@ -84,6 +86,95 @@ fn a_quorum_with_all_surviving_members_refutes_a_recovery() {
 fn a_refuted_recovery_that_applies_is_detected() {
     mutant::set(Some(ControlMutant::AbandonedRecoveryApplies));
     a_quorum_with_all_surviving_members_refutes_a_recovery();
+}
+
+/// Returns the watermark of a node's first disk, with the promised round and the chosen prefix.
+fn watermark(node: u64, round: u64, chosen: u64) -> (MemberId, DiskWatermark) {
+    let disk = MemberId {
+        node: NodeId(node),
+        incarnation: Incarnation(1),
+    };
+    let (promised, chosen) = (Ballot { round, ..Ballot::ZERO }, Slot(chosen));
+    (disk, DiskWatermark { promised, chosen })
+}
+
+#[test]
+fn a_survivor_is_outdated_if_its_disk_is_remembered_beyond_the_seal() {
+    let (mut replaced, later) = watermark(1, 0, 11);
+    replaced.incarnation = Incarnation(2);
+    for (remembered, outdated) in [
+        (vec![], &[][..]),
+        // The survivors have sealed at slot 10.
+        (vec![watermark(1, 0, 10), watermark(2, 0, 9), watermark(4, 5, 50)], &[]),
+        (vec![(replaced, later)], &[]),
+        (vec![watermark(1, 0, 11), watermark(2, 0, 10)], &[1]),
+        (vec![watermark(1, 0, 11), watermark(2, 1, 9)], &[1, 2]),
+    ] {
+        let found = recovered().find_outdated_survivors(None, &remembered);
+        assert_eq!(found, nodes(outdated), "{remembered:?}");
+    }
+}
+
+#[test]
+fn a_recovery_ran_on_copies_if_all_original_disks_have_stayed() {
+    let all = &[(1, 1), (2, 1), (3, 1), (4, 1)][..];
+    for (epoch, disks, outdated, responders, expected) in [
+        (1, all, &[1, 2][..], &[][..], true),
+        (1, all, &[1], &[2], true),
+        (2, &[(1, 1), (3, 1), (4, 1)], &[1], &[], true),
+        (2, &[(1, 1), (2, 2), (3, 1), (4, 1)], &[1], &[], true),
+        // A real recovery, even if one survivor has an older disk, or this node does not know the other yet.
+        (1, all, &[], &[4], false),
+        (1, all, &[1], &[4], false),
+        (1, &[(1, 1), (3, 1), (4, 1)], &[1], &[4], false),
+        // Responses alone need quorums.
+        (1, all, &[], &[1, 2], false),
+    ] {
+        let cluster = cluster(epoch, disks);
+        let result = recipient(&cluster, 3, false).ran_on_copies(&recovered(), &nodes(outdated), &nodes(responders));
+        assert_eq!(
+            result, expected,
+            "{disks:?}: {outdated:?} are outdated, {responders:?} respond"
+        );
+    }
+}
+
+#[test]
+#[should_panic(expected = "left: false")]
+fn a_fence_from_a_copy_of_a_disk_is_detected() {
+    mutant::set(Some(ControlMutant::CopiedDiskFences));
+    a_recovery_ran_on_copies_if_all_original_disks_have_stayed();
+}
+
+#[test]
+fn watermarks_are_compared_with_the_first_missed_recovery() {
+    let first = recovered();
+    let mut survivors = Survivors::new(SMALL_PHASE_2);
+    survivors.order.attempt = 5;
+    for node in [1, 2] {
+        survivors.report(node).record = Some(first.clone());
+        survivors.replica(node, DEFAULT).watermarks = vec![watermark(node, 0, 30)];
+    }
+    let second = survivors.recover().unwrap().record.unwrap();
+
+    let remembered = [watermark(1, 0, 20), watermark(2, 0, 40)];
+    let outdated = [None, Some(&first), Some(&second)].map(|own| second.find_outdated_survivors(own, &remembered));
+    assert_eq!(outdated, [nodes(&[1, 2]), nodes(&[2]), nodes(&[])]);
+    assert_eq!(second.redacted().sealed_watermarks, second.sealed_watermarks);
+}
+
+#[test]
+fn a_record_has_no_watermarks_if_default_keeps_running() {
+    let mut survivors = Survivors::new("majority")
+        .with_log(DEFAULT, "majority", &[1, 2, 3])
+        .with_log(1, "majority", &[1, 2, 3, 4]);
+    let record = survivors.recover().unwrap().record.unwrap();
+    assert!(record.logs[&1].is_sealed && !record.logs[&DEFAULT].is_sealed);
+
+    // The JSON is then that of release 0.6.
+    assert!(!serde_json::to_string(&record).unwrap().contains("watermarks"));
+    assert_round_trip(&record);
+    assert_eq!(record.find_outdated_survivors(None, &[watermark(1, 9, 99)]), nodes(&[]));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base::failure::{FatalError, during};
 use control::recovery::{PeerRecordEffect, RecordRecipient, RecoveryPhase, RecoveryRecord, RejoinProgress};
-use paxos::{Ballot, MemberId, Slot};
+use paxos::{Ballot, MemberId, RecoveredState, Slot};
 use quorum::{Configuration, Epoch, NodeId};
 use settings::Settings;
 use status::NodeStatus;
@@ -34,12 +34,14 @@ const CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
 const MISMATCH_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How long the members have to refute the record of a node that is none of them.
+/// How long the members have to refute the record of a node that is none of them, or not at its address.
 const REFUTATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The record that a peer has sent.
 struct PeerRecord {
     record: Box<RecoveryRecord>,
+    /// The survivors of whose disks this node remembers a newer state than they have sealed.
+    outdated: BTreeSet<NodeId>,
     /// The members that have then responded from this node's generation, if they were asked.
     responders: Option<BTreeSet<NodeId>>,
 }
@@ -135,13 +137,44 @@ impl GenerationMonitor {
             return (peer, None);
         };
 
-        let is_known = self.state.record().is_some_and(|own| own.descends_from(Some(&*record)));
-        let responders = if is_member || is_known || record.phase == RecoveryPhase::Installing {
+        let own = self.state.record();
+        let outdated = match self.read_journal_marks() {
+            Ok(marks) => record.find_outdated_survivors(own.as_ref(), &marks.heard),
+            Err(error) => {
+                warn!(%error, "failed to check a peer's recovery, will retry");
+                return (peer, None);
+            }
+        };
+
+        // A call to a member also tries the address that it has connected from, where a copy of its disk may run. The
+        // second call takes time, so a survivor behind a NAT gets it only if there is evidence of a copy.
+        let is_known = own.is_some_and(|own| own.descends_from(Some(&*record)));
+        let needs_no_check = is_known
+            || record.phase == RecoveryPhase::Installing
+            || is_member && (outdated.is_empty() || self.has_record_at_address(&peer, &record).await);
+        let responders = if needs_no_check {
             None
         } else {
             Some(self.find_responders().await)
         };
-        (peer, Some(PeerRecord { record, responders }))
+        (
+            peer,
+            Some(PeerRecord {
+                record,
+                outdated,
+                responders,
+            }),
+        )
+    }
+
+    /// Returns whether the node at a member's own address knows this recovery.
+    async fn has_record_at_address(&self, member: &PeerAddress, record: &RecoveryRecord) -> bool {
+        let reply = self
+            .logs
+            .caller
+            .call_directly(member, calls::Recovery(RecoveryCall::Record))
+            .await;
+        matches!(reply, Ok(RecoveryReply::Record(Some(found))) if found.descends_from(Some(record)))
     }
 
     /// Returns the members that respond from this node's generation.
@@ -272,7 +305,10 @@ impl GenerationMonitor {
         if responders.is_some_and(|responders| recipient.is_refuted_by(peer, responders)) {
             refuted.insert(peer.id(), cluster.epoch());
         }
-        if refuted.get(&peer.id()) == Some(&cluster.epoch()) || !recipient.accepts(peer, sender) {
+        // This result is not kept, because the record applies once it comes from a member's address.
+        let is_copy =
+            responders.is_some_and(|responders| recipient.ran_on_copies(peer, &received.outdated, responders));
+        if is_copy || refuted.get(&peer.id()) == Some(&cluster.epoch()) || !recipient.accepts(peer, sender) {
             return Ok(None);
         }
 
@@ -282,13 +318,16 @@ impl GenerationMonitor {
 
     /// Returns whether this node has never taken part in `default`, and so in no other log either (S3).
     fn is_disk_empty(&self) -> Result<bool, FatalError> {
+        let marks = self.read_journal_marks()?;
+        Ok((marks.promised, marks.chosen) == (Ballot::ZERO, Slot::ZERO))
+    }
+
+    /// Returns what the journal of `default` has stored, without its entries.
+    fn read_journal_marks(&self) -> Result<RecoveredState, FatalError> {
         let log = self.state.log(self.logs.cluster_id.0);
         let log = log.ok_or_else(|| FatalError("the node is stopping".to_owned()))?;
-        let marks = log
-            .journal
-            .read_marks(log.state.applied())
-            .map_err(during("cannot read the journal"))?;
-        Ok((marks.promised, marks.chosen) == (Ballot::ZERO, Slot::ZERO))
+        let marks = log.journal.read_marks(log.state.applied());
+        marks.map_err(during("cannot read the journal"))
     }
 
     /// Returns the nodes to ask, each with whether it is a known member at its known address.

@@ -1,7 +1,10 @@
 //! Nodes that join after a recovery, nodes that it leaves behind, and the commands around them.
 
+use std::path::{Path, PathBuf};
+
 use super::*;
 use crate::support::admin::issue_certificate;
+use crate::support::free_port;
 
 /// Adds a learner with the next number, and waits until it has caught up. `options` select the side.
 async fn add_node(cluster: &mut Cluster, options: &str) {
@@ -16,6 +19,20 @@ async fn add_node(cluster: &mut Cluster, options: &str) {
     cluster.members[index].join(&document);
     let has_joined = |status: &status::NodeStatus| status.is_current() && !status.is_joining();
     cluster.await_status(index, "it has joined", has_joined).await;
+}
+
+/// Copies the data directory of a stopped node, and returns the path of the copy.
+fn copy_data(cluster: &Cluster, index: usize) -> PathBuf {
+    let (data, copy) = (cluster.members[index].data(), cluster.directory.path().join("copy"));
+    let copied = std::process::Command::new("cp").arg("-a").arg(data).arg(&copy).status();
+    assert!(copied.expect("cp runs").success());
+    copy
+}
+
+fn replace_data(cluster: &Cluster, index: usize, copy: &Path) {
+    let data = cluster.members[index].data();
+    std::fs::remove_dir_all(&data).expect("it was there");
+    std::fs::rename(copy, &data).expect("it was copied");
 }
 
 /// Recovers node 3 without `dc1`, and adds node 4 on that side.
@@ -79,21 +96,14 @@ async fn a_recovery_on_a_copy_of_a_disk_fences_nobody() {
     cluster.bootstrap().await;
     put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
     cluster.members.iter_mut().for_each(|member| member.kill());
-    let (data, original) = (cluster.members[2].data(), cluster.directory.path().join("original"));
-    let copied = std::process::Command::new("cp")
-        .arg("-a")
-        .arg(&data)
-        .arg(&original)
-        .status();
-    assert!(copied.expect("cp runs").success());
+    let original = copy_data(&cluster, 2);
     cluster.members[2].start(false);
     cluster.await_status(2, "it runs", |_| true).await;
     recover(&cluster, "--lost dc1 --yes --accept-risk lost-writes").await;
     add_node(&mut cluster, "").await;
 
     cluster.members[2..].iter_mut().for_each(|member| member.kill());
-    std::fs::remove_dir_all(&data).expect("it was there");
-    std::fs::rename(&original, &data).expect("it was copied");
+    replace_data(&cluster, 2, &original);
     cluster.members[..3].iter_mut().for_each(|member| member.start(false));
     for member in &cluster.members[..3] {
         put_with_retry(&cluster, member.clients, put("k", "original")).await;
@@ -105,6 +115,51 @@ async fn a_recovery_on_a_copy_of_a_disk_fences_nobody() {
         cluster.until("the record is ignored", has_ignored).await;
     }
     put_with_retry(&cluster, cluster.members[0].clients, put("k", "later")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outdated_copy_of_a_stopped_node_fences_only_from_that_nodes_address() {
+    let mut cluster = Cluster::prepare_in_regions(&TWO_SITES[..3], "majority");
+    cluster.bootstrap().await;
+    put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
+    cluster.members[2].kill();
+    let copy = copy_data(&cluster, 2);
+    cluster.members[2].start(false);
+    // Nodes store the watermarks of their peers together with other writes, at most once per second.
+    for _ in 0..40 {
+        put_with_retry(&cluster, cluster.members[2].clients, put("k", "original")).await;
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+
+    cluster.members.iter_mut().for_each(|member| member.kill());
+    replace_data(&cluster, 2, &copy);
+    cluster.members[2].start(false);
+    cluster.await_status(2, "it runs", |_| true).await;
+    recover(&cluster, "--lost dc1 --yes --accept-risk lost-writes").await;
+    add_node(&mut cluster, "").await;
+    cluster.members[2..].iter_mut().for_each(|member| member.kill());
+    cluster.members[..2].iter_mut().for_each(|member| member.start(false));
+
+    // First a new member of the recovered side connects, and then the copy itself, from another address.
+    let arguments = cluster.members[2].arguments.clone();
+    cluster.members[2].set(&format!("listen.peers=127.0.0.1:{}", free_port()));
+    for index in [3, 2] {
+        cluster.members[index].start(false);
+        let peer = format!("peer={}", index + 1);
+        for member in &cluster.members[..2] {
+            let is_report = |line: &str| line.contains("ignoring a peer's recovery") && line.contains(&peer);
+            let has_ignored = async || member.read_log().lines().any(is_report).then_some(());
+            cluster.until("the record is ignored", has_ignored).await;
+            put_with_retry(&cluster, member.clients, put("k", "later")).await;
+        }
+    }
+
+    // At the node's own address, this is a real recovery from a volume snapshot.
+    cluster.members[2].kill();
+    cluster.members[2].arguments = arguments;
+    cluster.members[2].start(false);
+    await_fenced(&cluster, 0).await;
+    await_fenced(&cluster, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

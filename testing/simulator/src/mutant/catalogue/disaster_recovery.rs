@@ -74,6 +74,13 @@ pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
             expected: Elsewhere(RecoveryFence),
         },
         CatalogueEntry {
+            name: "copied-disk-fences",
+            title: "A fence from a copy of a disk",
+            change: "A node acts on a recovery although it remembers newer states of all the survivors' disks.",
+            outcome: "An exercise on a copy stops the original cluster while the copied node is down.",
+            expected: Elsewhere(RecoveryFence),
+        },
+        CatalogueEntry {
             name: "recovery-forgets-loss",
             title: "A loss hidden by the first attempt",
             change: "A repeated recovery does not inherit the possible loss of an unfinished one.",
