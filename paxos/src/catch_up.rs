@@ -173,6 +173,17 @@ impl Replica {
         self.fetch();
     }
 
+    /// E9, E17: asks another peer now if the outstanding request went to the lost leader. After a hint, the request would
+    /// time out long after the campaign has begun, and a candidate cannot lead without the slots (L7).
+    pub(crate) fn abandon_fetch_from_lost_leader(&mut self) {
+        if let Some(asked) = self.catch_up.asked
+            && self.election.is_lost_leader(&self.cx, asked.node)
+            && !mutated(Mutant::LostLeaderAwaited)
+        {
+            self.catch_up.restart_catch_up(self.cx.now);
+        }
+    }
+
     /// N5: postpones fetching, because the missing slots arrive by themselves as long as the chosen prefix grows.
     fn wait_for_in_flight(&mut self) {
         self.catch_up.due = None;

@@ -101,7 +101,7 @@ pub(crate) struct Election {
     attempt: u64,
     /// The highest ballot seen from any node. The next campaign uses a higher one.
     highest: Ballot,
-    /// E8, E9: the timing of the first attempt after the leader has fallen silent.
+    /// E8, E9, E17: the timing of the first attempt after the leader has fallen silent.
     failover: Failover,
 }
 
@@ -295,6 +295,14 @@ impl Replica {
 
         match &self.role {
             Role::Leader(_) => {}
+            // E17: a node that would skip its first attempt (E5, E15) drops the hint, or it would only forget its leader.
+            Role::Follower
+                if self.election.failover.has_hint(FailureHint::HostSilent)
+                    && !self.is_fit_to_lead()
+                    && !mutated(Mutant::UnfitNodeTakesHint) =>
+            {
+                self.election.timeout_at = self.election.failover.abandon_hint(&self.cx);
+            }
             _ if self.is_passive() => {
                 self.on_leader_timeout();
                 self.election.reset_timeout(&mut self.cx);
@@ -320,8 +328,8 @@ impl Replica {
             Role::PreCandidate(_) if self.cx.now < self.election.timeout_at => self.continue_pre_vote(),
             Role::PreCandidate(_) | Role::Candidate(_) => {
                 self.role = Role::Follower;
-                if let Some(deadline) = self.election.failover.on_pre_vote_failed(&self.cx) {
-                    self.election.timeout_at = deadline;
+                if self.election.failover.is_hinted() {
+                    self.election.timeout_at = self.election.failover.abandon_hint(&self.cx);
                 } else {
                     self.election.failures += 1;
                     self.election.reset_timeout(&mut self.cx);
@@ -355,12 +363,9 @@ impl Replica {
         }
     }
 
-    /// E17: shortens the wait for a leader whose host is silent. A node that would skip its first attempt (E5, E15)
-    /// ignores the hint, because it would only forget its leader.
+    /// E17: shortens the wait for a leader whose host is silent.
     pub(crate) fn on_silent_host(&mut self, node: NodeId, min_reluctance: u32) {
-        if self.is_fit_to_lead() && !self.cx.is_stalled() {
-            self.on_failure_hint(node, FailureHint::HostSilent, min_reluctance);
-        }
+        self.on_failure_hint(node, FailureHint::HostSilent, min_reluctance);
     }
 
     fn on_failure_hint(&mut self, node: NodeId, hint: FailureHint, min_reluctance: u32) {

@@ -20,7 +20,7 @@
 //! | `leader` | proposals, counting votes, announcing (L3–L5, L8) |
 //! | `heartbeat`, `follower` | heartbeats, health, and the progress of each member (D1, E3) |
 //! | `watermark` | detection of disks that have lost records (A10, A13) |
-//! | `election` | failure detection, pre-vote, following, stepping down (E1, E2, E8, E9, L6) |
+//! | `election` | failure detection, pre-vote, following, stepping down (E1, E2, E8, E9, E17, L6) |
 //! | `candidacy`, `phase_one` | campaigning and collecting promises (L1, L2, L3, L7, L9) |
 //! | `learner` | chosen values, applied in order (C1, C2) |
 //! | `catch_up` | fetching missed values (C1) |

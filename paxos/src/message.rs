@@ -62,8 +62,8 @@ pub struct Canvass {
 }
 
 impl Canvass {
-    /// E9: the flag in `attempt` which reports that the leader's port is closed. An older build echoes it as part of
-    /// the number, and applies its election timeout.
+    /// E9, E17: the flag in `attempt` which reports that the leader's port is closed or its host is silent. An older
+    /// build echoes it as part of the number, and applies its election timeout.
     pub const PORT_CLOSED: u64 = 1 << 63;
 
     /// Returns whether the request has the flag [`Canvass::PORT_CLOSED`].

@@ -496,4 +496,16 @@ mutants! {
     RetiredUndrained = "retired-undrained", "X8";
     /// A member that is being removed reports the new configuration as in force while it has commands in flight.
     DrainReportedEarly = "drain-reported-early", "X8";
+    /// A node campaigns as soon after a silent host as after a closed port.
+    SilentHostHurried = "silent-host-hurried", "E17";
+    /// A node forgets its leader when it starts a pre-vote because of a silent host.
+    SilentLeaderForgotten = "silent-leader-forgotten", "E17";
+    /// A message from the leader does not refute the report that its host is silent.
+    SilentHostHintKept = "silent-host-hint-kept", "E17";
+    /// After a false report of a silent host, a node ignores closed ports.
+    SilentHostMutesPorts = "silent-host-mutes-ports", "E17";
+    /// A node that is not fit to lead acts on the report of a silent host.
+    UnfitNodeTakesHint = "unfit-node-takes-hint", "E17";
+    /// A node that campaigns after a hint still waits for the slots that it has requested from the lost leader.
+    LostLeaderAwaited = "lost-leader-awaited", "E17";
 }

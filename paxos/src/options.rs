@@ -33,7 +33,7 @@ pub struct Options {
     /// logs on this node can share network packets.
     pub heartbeats_together: bool,
     /// The minimum time without a heartbeat after which the leader is suspected. Each node adds a delay for its rank
-    /// (E8), and a closed port shortens the wait (E9).
+    /// (E8), and a closed port or a silent host shortens the wait (E9, E17).
     pub election_timeout: Duration,
     /// Whether this node bootstraps a new log. If so, and if it has never promised, it campaigns as soon as the other
     /// members are expected to have opened the log.

@@ -10,7 +10,7 @@
 //!
 //! E17: the silence of the leader's host is a weaker hint, because a short network outage looks the same. The campaign
 //! waits longer, and until it starts the node keeps its leader, so that clients do not notice a false hint. Any message
-//! from the leader refutes the hint, without affecting later ones.
+//! from a healthy leader refutes the hint, without affecting later ones.
 
 use core::hash::{Hash, Hasher};
 use core::time::Duration;
@@ -94,6 +94,7 @@ impl Context {
         let (heartbeat, timeout) = (self.options.heartbeat_interval, self.options.election_timeout);
         match hint {
             FailureHint::PortClosed => heartbeat + timeout / 10,
+            FailureHint::HostSilent if mutated(Mutant::SilentHostHurried) => heartbeat + timeout / 10,
             FailureHint::HostSilent => (heartbeat + timeout * 3 / 20).max(timeout / 4),
         }
     }
@@ -146,7 +147,7 @@ impl Failover {
         } else if self.hint.is_some_and(|(hint, at)| match hint {
             // A message that was in flight when the port closed would have arrived by now.
             FailureHint::PortClosed => cx.now.since(at) > cx.hinted_silence(hint),
-            FailureHint::HostSilent => true,
+            FailureHint::HostSilent => !mutated(Mutant::SilentHostHintKept),
         }) {
             self.discard_hint(cx);
         }
@@ -206,7 +207,7 @@ impl Failover {
 
     /// E9, E17: drops a hint that has proved false.
     fn discard_hint(&mut self, cx: &Context) {
-        if self.has_hint(FailureHint::PortClosed) {
+        if self.has_hint(FailureHint::PortClosed) || mutated(Mutant::SilentHostMutesPorts) {
             self.ignore_closed_ports(cx);
         }
         self.hint = None;
@@ -216,15 +217,13 @@ impl Failover {
         self.ignores_closed_ports_until = cx.now + cx.options.election_timeout * MEMORY_TIMEOUTS;
     }
 
-    /// E9: handles a pre-vote that has failed. If it was started by a hint, returns the deadline that the first attempt
-    /// would have had without one, so that a hint never delays an election.
-    pub(super) fn on_pre_vote_failed(&mut self, cx: &Context) -> Option<Time> {
-        if !self.is_hinted() {
-            return None;
-        }
-
+    /// E9, E17: drops a hint that has not led to a campaign. Returns the deadline that the first attempt would have had
+    /// without it, so that a hint never delays an election.
+    pub(super) fn abandon_hint(&mut self, cx: &Context) -> Time {
+        // E17: this node may have yielded only because of the hint. That must not block a closed port, or E14.
+        self.has_yielded &= !self.has_hint(FailureHint::HostSilent);
         self.discard_hint(cx);
-        Some(self.deadline(cx).max(cx.now))
+        self.deadline(cx).max(cx.now)
     }
 
     /// Ends the first attempt. Until a leader is heard from again, all waits are random (E2).

@@ -64,7 +64,7 @@ impl Replica {
     /// node with a bad link could keep deposing a healthy leader.
     pub(super) fn start_pre_vote(&mut self) {
         // E17: the leader may be back before the campaign, so requests still go to it.
-        if !self.election.failover.has_hint(FailureHint::HostSilent) {
+        if !self.election.failover.has_hint(FailureHint::HostSilent) || mutated(Mutant::SilentLeaderForgotten) {
             self.on_leader_timeout();
         }
         wrong!(CanvassSkipped => return self.campaign(None));
@@ -95,7 +95,8 @@ impl Replica {
     }
 
     /// E9: campaigns if only the wait for a late heartbeat has prevented that. Otherwise repeats the request to the members
-    /// that have responded without granting it.
+    /// that have responded without granting it. E17: an outage may have lost requests, so after a silent host it also
+    /// goes to the members that have not responded.
     pub(super) fn continue_pre_vote(&mut self) {
         self.campaign_if_granted();
 
@@ -105,10 +106,14 @@ impl Replica {
         };
 
         pre_vote.resend_at = resend_at;
-        let mut denied = pre_vote.answered.clone();
-        denied.retain(|member| !pre_vote.granted.contains(member));
+        let mut members = if self.election.failover.has_hint(FailureHint::HostSilent) {
+            self.cx.peers()
+        } else {
+            pre_vote.answered.clone()
+        };
+        members.retain(|member| !pre_vote.granted.contains(member));
         let attempt = pre_vote.attempt;
-        self.send_pre_vote(attempt, denied);
+        self.send_pre_vote(attempt, members);
     }
 
     pub(crate) fn send_pre_vote(&mut self, attempt: u64, peers: Vec<MemberId>) {
@@ -260,8 +265,12 @@ impl Replica {
             && self.watermarks.is_trusted(&self.cx)
             && self.election.failover.awaits_heartbeat_until(&self.cx).is_none()
         {
+            let is_hinted = self.election.failover.is_hinted();
             self.on_leader_timeout();
             self.campaign(None);
+            if is_hinted {
+                self.abandon_fetch_from_lost_leader();
+            }
         }
     }
 }
