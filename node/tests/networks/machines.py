@@ -5,6 +5,7 @@ import shutil
 import socket
 import subprocess
 import threading
+import urllib.request
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -100,12 +101,13 @@ class Cluster:
         nodes = [f"--node={host},{region}" for host, region in zip(hosts, regions, strict=True)]
         subprocess.run([synod, "init", "shop", *nodes, *options], check=True, stdout=subprocess.DEVNULL)
 
-    def start(self, *nodes):
+    def start(self, *nodes, settings=()):
         for node in nodes:
             options = [
                 f"--settings=shop/n{node}/synod.toml",
                 f"--bootstrap={self.deadline}",
                 "--set=storage.reserve_bytes=16MiB",
+                *(f"--set={setting}" for setting in settings),
             ]
             command = [*enter(node).split(), self.synod, "start", *options]
             self.processes[node] = processes.start(command, Path(f"n{node}.log"))
@@ -118,6 +120,14 @@ class Cluster:
 
     def log(self, node):
         return Path(f"n{node}.log").read_text()
+
+    def get(self, node, path):
+        with urllib.request.urlopen(f"http://{self.reach(node)}:7480{path}", timeout=TIMEOUT) as response:
+            return response.read().decode()
+
+    def metric(self, node, series):
+        samples = dict(line.rsplit(" ", 1) for line in self.get(node, "/metrics").splitlines())
+        return float(samples[series])
 
     def execute(self, command):
         """Returns whether the command succeeds. Its output is in `last_output`."""

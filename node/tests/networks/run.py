@@ -10,8 +10,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from cases import CASES
+import cases
+import host_probes
 
+CASES = cases.CASES | host_probes.CASES
 UNSHARE = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 
@@ -61,10 +63,10 @@ def main():
         return run_inside(arguments.synod, arguments.cases[0])
     if subprocess.run([*UNSHARE, "true"]).returncode != 0:
         return print("LEFT OUT: the tests of networks, because this user may not create namespaces")
-    cases, failures = arguments.cases or list(CASES), 0
+    names, failures = arguments.cases or list(CASES), 0
     with ThreadPoolExecutor(max_workers=2 * os.cpu_count()) as pool:
         for case, (done, seconds) in zip(
-            cases, pool.map(lambda case: run_case(arguments.synod, case), cases), strict=True
+            names, pool.map(lambda case: run_case(arguments.synod, case), names), strict=True
         ):
             failures += done.returncode != 0
             print(f"{case}: {'FAILED' if done.returncode else 'ok'} ({seconds:.0f} s)", flush=True)

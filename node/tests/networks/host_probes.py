@@ -1,0 +1,137 @@
+"""What followers make of their leader's silence: of its machine, of only its process, and behind a firewall."""
+
+import json
+import signal
+import time
+from contextlib import contextmanager
+
+from machines import Cluster, add_rule, create_machines, ipv4, sh, until
+
+ARMED, REPORTS = "synod_peer_host_probe_armed", "synod_peer_host_silent_total"
+LEADER, FOLLOWERS = 1, (2, 3)
+# With this election timeout, a silent host is replaced after 2 s. So an interruption is long enough for that, and ends
+# long before the timeout.
+TIMEOUT_SECONDS, INTERRUPTION_SECONDS = 8, 3
+
+
+def start_cluster(synod, started, timeouts=(TIMEOUT_SECONDS,) * 3):
+    """Returns three nodes with these election timeouts, of which n1 leads."""
+    cluster = Cluster(synod, [ipv4(node) for node in (1, 2, 3)], ["us", "eu", "ap"], ["--home=us"])
+    started(cluster)
+    for node, seconds in zip(cluster.nodes, timeouts, strict=True):
+        cluster.start(node, settings=[f"timing.election_timeout={seconds}s"])
+    cluster.await_writes(*cluster.nodes)
+    await_first_leader(cluster)
+    return cluster
+
+
+def await_first_leader(cluster):
+    def is_followed():
+        if all(status(cluster, node)["leader"] == LEADER for node in cluster.nodes):
+            return True
+        cluster.execute([cluster.synod, "move-leader", f"--to={LEADER}", f"--endpoints={ipv4(LEADER)}:2379"])
+
+    until("n1 leads", is_followed)
+
+
+def status(cluster, node):
+    return json.loads(cluster.get(node, "/v1/status"))
+
+
+def about_leader(cluster, metric):
+    """Returns each follower's value of a metric for n1."""
+    return [cluster.metric(node, f'{metric}{{peer="{LEADER}"}}') for node in FOLLOWERS]
+
+
+def await_armed(cluster):
+    until("the probes are armed", lambda: about_leader(cluster, ARMED) == [1, 1])
+
+
+def await_log(cluster, text):
+    until(f"the followers log '{text}'", lambda: all(text in cluster.log(node) for node in FOLLOWERS))
+
+
+@contextmanager
+def leader_disconnected():
+    """The router drops the packets, so the commands of the test still reach n1."""
+    sh("nft 'add table inet outage; add chain inet outage forward { type filter hook forward priority filter; }'")
+    rules = (f"add rule inet outage forward {direction} n{LEADER} drop" for direction in ("iifname", "oifname"))
+    sh(f"nft '{'; '.join(rules)}'")
+    try:
+        yield
+    finally:
+        sh("nft delete table inet outage")
+
+
+@contextmanager
+def leader_frozen(cluster):
+    cluster.processes[LEADER].send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        cluster.processes[LEADER].send_signal(signal.SIGCONT)
+
+
+def assert_tolerated(cluster, interruption):
+    """Asserts that an interruption of the leader causes no report and no election."""
+
+    def observe():
+        return about_leader(cluster, REPORTS), [status(cluster, node)["ballot_round"] for node in FOLLOWERS]
+
+    before = observe()
+    with interruption:
+        time.sleep(INTERRUPTION_SECONDS)
+    cluster.await_writes(*cluster.nodes)
+    after = observe()
+    assert after == before, f"the reports and ballot rounds have changed from {before} to {after}"
+
+
+def await_failover(cluster):
+    until("a new leader", lambda: all(status(cluster, node)["leader"] in FOLLOWERS for node in FOLLOWERS))
+    cluster.await_writes(*FOLLOWERS)
+
+
+def silent_machine(synod, started):
+    """The election needs n3, whose election timeout outlasts the wait. So only a report of the host can start it."""
+    create_machines(3)
+    cluster = start_cluster(synod, started, timeouts=(1, 16, until.timeout_seconds + 10))
+    await_armed(cluster)
+    assert about_leader(cluster, REPORTS) == [0, 0]
+    with leader_disconnected():
+        await_failover(cluster)
+        assert any(about_leader(cluster, REPORTS)), "no follower has counted a report"
+
+
+def blocked_host_probes(synod, started):
+    create_machines(3)
+    add_rule("tcp dport 7400 drop")
+    cluster = start_cluster(synod, started)
+    await_log(cluster, "TCP probes of the peer port get no answer")
+    assert about_leader(cluster, ARMED) == [0, 0]
+    assert_tolerated(cluster, leader_frozen(cluster))
+    with leader_disconnected():
+        await_failover(cluster)
+        assert about_leader(cluster, REPORTS) == [0, 0]
+
+
+def frozen_leader_and_short_outages(synod, started):
+    create_machines(3)
+    cluster = start_cluster(synod, started)
+    await_armed(cluster)
+    assert_tolerated(cluster, leader_frozen(cluster))
+
+    print("the first outage is reported", flush=True)
+    await_armed(cluster)
+    with leader_disconnected():
+        until("both followers report the host", lambda: all(about_leader(cluster, REPORTS)))
+    await_log(cluster, "suspending failover by host probes")
+    # The outage may have caused an election, and a host is probed only while it leads.
+    cluster.await_writes(*cluster.nodes)
+    await_first_leader(cluster)
+    assert about_leader(cluster, ARMED) == [0, 0]
+
+    print("the second outage is not", flush=True)
+    assert_tolerated(cluster, leader_disconnected())
+
+
+CASES = {case.__name__: case for case in (silent_machine, blocked_host_probes, frozen_leader_and_short_outages)}
