@@ -1,6 +1,7 @@
 //! `synod status`: the state of the cluster and of each node.
 
 mod continuous_backup;
+mod failover;
 mod learners;
 mod node_row;
 mod placement;
@@ -206,6 +207,7 @@ fn overview(asked: &[(&str, Result<String, RequestError>)], timeout: Duration, r
                     + &goals(&live, &keyspaces)
                     + &blockers(&keyspaces)
                     + &reads(&live, &keyspaces)
+                    + &failover::summary(&live, &keyspaces)
                     + &continuous_backup::summary(&live, &keyspaces)
                     + &client_port_warning(&live)
                     + &drain_warnings(&live)

@@ -112,7 +112,7 @@ impl ClusterLayout {
             (
                 "listen.peers",
                 listen.peers.to_string(),
-                "The peer port (UDP), always with mutual TLS.",
+                "The peer port (UDP), always with mutual TLS. Firewalls should also admit TCP to it, for host probes.",
             ),
             (
                 "listen.clients",

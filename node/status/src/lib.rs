@@ -9,6 +9,7 @@ pub mod capacity;
 mod connection_error;
 mod drain;
 mod goal;
+mod host_probe;
 mod initial_sync;
 mod keyspace;
 mod memory;
@@ -35,6 +36,7 @@ pub use connection_error::ConnectionErrorStatus;
 pub use control::abstention::Abstention;
 pub use drain::DrainResult;
 pub use goal::{GoalChangeStatus, GoalStatus};
+pub use host_probe::HostProbeStatus;
 pub use initial_sync::InitialSync;
 pub use keyspace::{KeyspaceStatus, PlacementStatus};
 pub use memory::MemoryStatus;
@@ -84,6 +86,10 @@ pub struct NodeStatus {
     pub ballot_round: u64,
     /// Whether the leader has a phase 2 quorum, according to its last heartbeat. False without a leader.
     pub healthy: bool,
+    /// At a follower: whether its host probes would detect the loss of the leader's machine. Older versions do not
+    /// report it.
+    #[serde(default)]
+    pub host_probe: Option<HostProbeStatus>,
     /// R3: whether this node leads, and may propose under its newest configuration.
     #[serde(skip)]
     pub is_newest_open: bool,

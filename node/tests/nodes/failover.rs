@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use quorum::NodeId;
+use status::{HostProbeStatus, NodeStatus};
 use tokio::net::UdpSocket;
 
+use crate::support::admin::{run_ok, run_until};
 use crate::support::writer::Writers;
 use crate::support::{Cluster, TIMEOUT};
 
@@ -93,9 +95,32 @@ async fn a_leader_with_a_slow_disk_transfers_leadership_and_becomes_reluctant() 
     cluster.until("the slow leader gives way", has_transferred).await;
     let leader = cluster.leader().await;
     assert_ne!(leader, 0);
-    let is_known_as_slow = |status: &status::NodeStatus| status.member(NodeId(1)).is_some_and(|member| member.slow);
+    let is_known_as_slow = |status: &NodeStatus| status.member(NodeId(1)).is_some_and(|member| member.slow);
     cluster.await_status(leader, "node 1 is slow", is_known_as_slow).await;
-    let is_reluctant = |status: &status::NodeStatus| status.reluctance > 0;
+    let is_reluctant = |status: &NodeStatus| status.reluctance > 0;
     cluster.await_status(0, "node 1 is reluctant", is_reluctant).await;
     writers.stop_and_compare(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_status_says_whether_host_probes_are_armed() {
+    const ARMED: &str = "synod_peer_host_probe_armed{peer=\"1\"}";
+    let mut cluster = Cluster::prepare(3, "majority");
+    cluster.members[2]
+        .arguments
+        .push("--set=peers.host_probes=false".to_owned());
+    start_with_first_as_leader(&mut cluster).await;
+    for (index, state, gauge) in [(1, HostProbeStatus::Armed, 1.0), (2, HostProbeStatus::Off, 0.0)] {
+        let has_state = |status: &NodeStatus| status.host_probe == Some(state);
+        cluster.await_status(index, "the state of the probes", has_state).await;
+        assert_eq!(cluster.members[index].metric_sum(ARMED).await, gauge);
+    }
+    assert_eq!(cluster.await_status(0, "a status", |_| true).await.host_probe, None);
+    run_until(&cluster, &["status"], "\nfailover: host probes from n2 would detect").await;
+
+    cluster.members[1].kill();
+    let line =
+        "\nfailover: the election timeout would detect the loss of the leader's machine (host probes are off on n3)\n";
+    run_until(&cluster, &["status"], line).await;
+    run_ok(&cluster, &["status", "--check"]).await;
 }

@@ -186,8 +186,8 @@ fn list_requirements(plan: &KubernetesPlan) -> Vec<String> {
         }
         Network::LbPerPod => format!("load balancers for UDP, and external-dns to publish {names}"),
         Network::HostNetwork => format!(
-            "machines with the label synod.dev/dedicated=true and a firewall, the Pod Security level privileged in the \
-             namespace, and external-dns to publish {names}"
+            "machines with the label synod.dev/dedicated=true and a firewall that admits the other nodes to port 7400 \
+             (UDP and TCP), the Pod Security level privileged in the namespace, and external-dns to publish {names}"
         ),
     }));
     list

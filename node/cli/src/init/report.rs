@@ -90,7 +90,10 @@ impl NodeReport {
 impl fmt::Display for NodeReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (directory, region, address) = (self.directory.display(), &self.region, &self.peer_address);
-        writeln!(f, "  # {directory} in {region}; peers connect to {address} (UDP)")?;
+        writeln!(
+            f,
+            "  # {directory} in {region}; peers connect to {address} (UDP and TCP)"
+        )?;
         write!(f, "  {}", self.command)
     }
 }
