@@ -2,6 +2,9 @@
 
 import copy
 import sys
+from collections.abc import Callable
+
+from manifests import Region
 
 
 def container(region):
@@ -54,6 +57,12 @@ def drop_annotation(name):
 
 def drop(kind, name):
     return lambda region: region.objects.remove(region.one(kind, name))
+
+
+def close_peer_rule(direction: str, port: int) -> Callable[[Region], None]:
+    """Removes a TCP port from the NetworkPolicy's rule for peers."""
+    entry = {"port": port, "protocol": "TCP"}
+    return lambda region: region.one("NetworkPolicy", "synod")["spec"][direction][0]["ports"].remove(entry)
 
 
 def variable(name, value):
@@ -117,8 +126,10 @@ MUTANTS = [
     ("network_policy_is_exact", NESTED, first(POLICY("spec", "ingress", 1, "from", []))),
     ("network_policy_is_exact", NESTED, first(POLICY("spec", "ingress", 0, "ports", 0, "protocol", "TCP"))),
     ("network_policy_is_exact", GRID, first(POLICY("spec", "egress", 0, "to", []))),
-    ("network_policy_is_exact", GRID, first(of("NetworkPolicy", "synod", lambda policy: policy["spec"]["ingress"][0]["ports"].pop()))),
-    ("network_policy_is_exact", NESTED, last(of("NetworkPolicy", "synod", lambda policy: policy["spec"]["egress"][0]["ports"].pop()))),
+    ("network_policy_is_exact", GRID, first(close_peer_rule("ingress", 7480))),
+    ("network_policy_is_exact", GRID, first(close_peer_rule("ingress", 7400))),
+    ("network_policy_is_exact", NESTED, last(close_peer_rule("egress", 7400))),
+    ("network_policy_is_exact", NESTED, last(close_peer_rule("egress", 7480))),
     ("probes_differ", NESTED, first(BOX("livenessProbe", "httpGet", "path", "/readyz"))),
     ("probes_differ", NESTED, first(BOX("livenessProbe", "failureThreshold", 2))),
     ("probes_differ", NESTED, first(BOX("readinessProbe", "httpGet", "port", "clients"))),

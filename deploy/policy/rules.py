@@ -193,7 +193,7 @@ def ports_agree(region):
 @of_region
 def network_policy_is_exact(region):
     """The policy admits only the three ports, each from its own clients, and outgoing traffic to peers and DNS. Nodes reach each other's pages, or
-    `synod status` and the console would see one alone."""
+    `synod status` and the console would see one alone. They also reach the peer port by TCP, for host probes."""
     if region.pod.get("hostNetwork"):
         if region.all("NetworkPolicy"):
             yield "a NetworkPolicy does not apply to the host's network and only looks as if it protected"
@@ -203,9 +203,10 @@ def network_policy_is_exact(region):
         yield f"only {policy['policyTypes']} are closed"
     ports = {(port["containerPort"], port["protocol"]) for port in region.container["ports"]}
     named = lambda rules: {(port["port"], port["protocol"]) for rule in rules for port in rule.get("ports", [])}
-    if (opened := named(policy["ingress"])) != ports:
-        yield f"ingress opens {sorted(opened)}, the container listens on {sorted(ports)}"
-    between = {(container_ports(region)["peers"]["containerPort"], "UDP"), (container_ports(region)["http"]["containerPort"], "TCP")}
+    peer_port = container_ports(region)["peers"]["containerPort"]
+    if (opened := named(policy["ingress"])) != (needed := ports | {(peer_port, "TCP")}):
+        yield f"ingress opens {sorted(opened)}, the node needs {sorted(needed)}"
+    between = {(peer_port, "UDP"), (peer_port, "TCP"), (container_ports(region)["http"]["containerPort"], "TCP")}
     if (out := named(policy["egress"])) != between | {(53, "UDP"), (53, "TCP")}:
         yield f"egress opens {sorted(out)}"
     for way in ("ingress", "egress"):

@@ -65,6 +65,7 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"adminToken": {"value": "short"}}, "adminToken"),
     ({"adminToken": {"enabled": False}, "operator": True}, "need the token"),
     ({"keyspaces": {"orders": {"port": 7480}}}, "already the admin port"),
+    ({"keyspaces": {"orders": {"port": 7400}}}, "already the peer port"),
     ({"keyspaces": {"users": {"port": 2479}}, "settings": {"listen": {"keyspaces": ORDERS}}}, "already that of orders"),
     ({"settings": {"failback_delay": 30}}, 'failback_delay is "30", but must be a duration'),
     ({"settings": {"limits": {"memory_budget": "1GiB"}}, "resources": {"memory": "1G"}}, "above the memory limit of 1G"),
@@ -161,14 +162,18 @@ def keyspace_ports_stay_limited() -> Iterator[str]:
         if found != wanted:
             yield f"with {name}, synod-keyspaces has the rules {found}"
 
-    own = Region.load("", "", MANIFESTS)
-    rules = own.one("NetworkPolicy", "synod")["spec"]["ingress"]
-    rules[0]["from"].append({"ipBlock": {"cidr": "10.7.0.0/16"}})
-    rules.insert(0, tenant)
-    objects = template({"manifests": yaml.safe_dump_all(own.objects), "peerRanges": ["10.8.0.0/16"], "monitoring": {"namespace": "watch"}})
-    found = Region("", "", objects).one("NetworkPolicy", "synod")["spec"]["ingress"]
-    if found[::2] != rules[::2] or found[1]["from"][1:] != [{"ipBlock": {"cidr": "10.8.0.0/16"}}]:
-        yield f"the values change the wrong rules of the manifests: {found}"
+    # Manifests from before 0.7.0 do not admit host probes.
+    for admits_probes in (True, False):
+        own = Region.load("", "", MANIFESTS)
+        rules = own.one("NetworkPolicy", "synod")["spec"]["ingress"]
+        rules[0]["from"].append({"ipBlock": {"cidr": "10.7.0.0/16"}})
+        if not admits_probes:
+            rules[0]["ports"].remove({"port": 7400, "protocol": "TCP"})
+        rules.insert(0, tenant)
+        objects = template({"manifests": yaml.safe_dump_all(own.objects), "peerRanges": ["10.8.0.0/16"], "monitoring": {"namespace": "watch"}})
+        found = Region("", "", objects).one("NetworkPolicy", "synod")["spec"]["ingress"]
+        if found[::2] != rules[::2] or found[1]["from"][1:] != [{"ipBlock": {"cidr": "10.8.0.0/16"}}]:
+            yield f"the values change the wrong rules of the manifests: {found}"
 
 
 def runbook_links_follow_the_value() -> Iterator[str]:

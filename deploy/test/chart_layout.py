@@ -23,6 +23,7 @@ UNEVEN: Object = {
     "regions": [{"name": "us-1", "nodes": 2}, {"name": "eu-1", "nodes": 5}, {"name": "ap-1", "nodes": 1}],
     "region": "eu-1",
 }
+PEER_PORTS = {"ports": [{"port": 7400, "protocol": "UDP"}, {"port": 7400, "protocol": "TCP"}]}
 MCS = UNEVEN | {"network": "mcs"}
 ADDED = MCS | {"region": "sa-1", "addedRegions": ["sa-1"], "addedNodes": [11, 12]}
 EXPRESSION = '2 of (majority@us-1, majority@"eu-1",\n  any@ap-1)'
@@ -59,7 +60,8 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
             "Issuer/synod-ca": None,
             "Role/synod-certifier": None,
             DASHBOARD: None,
-            "NetworkPolicy/synod-peers spec ingress 0": {"ports": [{"port": 7400, "protocol": "UDP"}]},
+            "NetworkPolicy/synod-peers spec ingress 0": PEER_PORTS,
+            "NetworkPolicy/synod-peers spec egress 0": PEER_PORTS,
             "NetworkPolicy/synod-peers spec ingress 1 from 0 ipBlock cidr": "10.0.0.0/8",
             "NetworkPolicy/synod-peers spec egress 1 ports 0 port": 7480,
         },

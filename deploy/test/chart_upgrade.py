@@ -118,6 +118,9 @@ def apply_intended_changes(released: Object, values: Object) -> None:
             del item["spec"]["renewBefore"]
     if "refused" in released or "manifests" in values:
         return
+    for name in released.keys() & {"NetworkPolicy/synod", "NetworkPolicy/synod-peers"}:
+        for direction in ("ingress", "egress"):
+            released[name]["spec"][direction][0]["ports"].append({"port": 7400, "protocol": "TCP"})
     del released["Service/synod"]["spec"]["trafficDistribution"]
     if values.get("turn") is None:
         node = released["StatefulSet/synod"]["spec"]["template"]["spec"]["containers"][0]

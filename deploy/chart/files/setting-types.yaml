@@ -69,6 +69,7 @@ log.slow_request: *duration
 operators.token_file: *path
 peers.congestion_control: {oneOf: [rate, cubic]}
 peers.detours: {oneOf: ["on", "off", anywhere]}
+peers.host_probes: *boolean
 reads.clock_drift_ppm: {unit: integer, min: "0", max: "200000"}
 reads.farthest: *positive
 reads.lease: *duration

@@ -77,6 +77,7 @@
 - operators.token_file
 - peers.congestion_control
 - peers.detours
+- peers.host_probes
 - reads.clock_drift_ppm
 - reads.farthest
 - reads.lease

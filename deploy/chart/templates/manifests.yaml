@@ -71,6 +71,11 @@ twice, without and with the other values, and the difference is applied to these
   {{- end }}
 {{- end }}
 
+{{- /* Identifies a rule by its ports, if it has any. Manifests from before 0.7.0 lack the port of the host probes. */ -}}
+{{- define "synod.rulePorts" }}
+  {{- with .ports }}{{ without . (dict "port" 7400.0 "protocol" "TCP") | toJson }}{{ end }}
+{{- end }}
+
 {{- /* Items are matched by name or ports, or else by position or value. Arguments: target, key of the list, before, after. */ -}}
 {{- define "synod.applyListDifference" }}
   {{- $own := get (index . 0) (index . 1) }}
@@ -96,7 +101,10 @@ twice, without and with the other values, and the difference is applied to these
       {{- $item := index $own $index }}
       {{- $old := index $before $index }}
       {{- /* The rule of a NetworkPolicy at this position may be for another port, which must not get these sources. */}}
-      {{- range $own }}{{ if and $old.ports (deepEqual .ports $old.ports) (not (deepEqual $item.ports $old.ports)) }}{{ $item = . }}{{ end }}{{ end }}
+      {{- with include "synod.rulePorts" $old }}
+        {{- $ports := . }}
+        {{- range $own }}{{ if and (eq (include "synod.rulePorts" .) $ports) (ne (include "synod.rulePorts" $item) $ports) }}{{ $item = . }}{{ end }}{{ end }}
+      {{- end }}
       {{- include "synod.applyDifference" (list $item $old $new) }}
     {{- end }}
   {{- else }}

@@ -13,6 +13,7 @@ spec:
       app.kubernetes.io/name: synod
   policyTypes: [Ingress, Egress]
   ingress:
+    # Nothing listens on TCP port 7400: followers probe it to detect the loss of the leader's machine.
     - from:
         - podSelector:
             matchLabels:
@@ -23,6 +24,7 @@ spec:
       ports:
         - {port: 7400, protocol: UDP}
         - {port: 7480, protocol: TCP}
+        - {port: 7400, protocol: TCP}
     - from:
         - namespaceSelector: {}
           podSelector:
@@ -47,6 +49,7 @@ spec:
       ports:
         - {port: 7400, protocol: UDP}
         - {port: 7480, protocol: TCP}
+        - {port: 7400, protocol: TCP}
     # DNS may be in kube-system, on the machine, or the provider's.
     - ports:
         - {port: 53, protocol: UDP}
@@ -73,6 +76,7 @@ spec:
   {{ $direction }}:
     - ports:
         - {port: 7400, protocol: UDP}
+        - {port: 7400, protocol: TCP}
     {{- if hasPrefix "mcs" $.network }}
     - {{ $peers }}: {{ toJson $private }}
       ports:

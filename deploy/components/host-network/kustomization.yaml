@@ -5,10 +5,10 @@
 #
 # Works with any provider, and on your own machines. Without external-dns, create the records yourself.
 #
-# Disadvantages: NetworkPolicies do not apply, so the firewall of the node pool must allow 7400/udp only from the other regions,
-# 7480/tcp only from them and from monitoring, and 2379/tcp only from clients. The namespace needs the Pod Security level
-# "privileged". Unless admin.token_file is set, every process on a machine has admin access to its node, because it connects over
-# loopback.
+# Disadvantages: NetworkPolicies do not apply, so the firewall of the node pool must allow 7400/udp and 7400/tcp only from the
+# nodes of all regions, 7480/tcp only from them and from monitoring, and 2379/tcp only from clients. The namespace needs the Pod
+# Security level "privileged". Unless admin.token_file is set, every process on a machine has admin access to its node, because it
+# connects over loopback.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 replacements:

@@ -524,6 +524,8 @@ spec:
       protocol: UDP
     - port: 7480
       protocol: TCP
+    - port: 7400
+      protocol: TCP
     to:
     - podSelector:
         matchLabels:
@@ -554,6 +556,8 @@ spec:
     - port: 7400
       protocol: UDP
     - port: 7480
+      protocol: TCP
+    - port: 7400
       protocol: TCP
   - from:
     - namespaceSelector: {}

@@ -1506,6 +1506,8 @@ spec:
       protocol: UDP
     - port: 7480
       protocol: TCP
+    - port: 7400
+      protocol: TCP
     to:
     - podSelector:
         matchLabels:
@@ -1536,6 +1538,8 @@ spec:
     - port: 7400
       protocol: UDP
     - port: 7480
+      protocol: TCP
+    - port: 7400
       protocol: TCP
   - from:
     - namespaceSelector: {}

@@ -1391,6 +1391,8 @@ spec:
       protocol: UDP
     - port: 7480
       protocol: TCP
+    - port: 7400
+      protocol: TCP
     to:
     - podSelector:
         matchLabels:
@@ -1421,6 +1423,8 @@ spec:
     - port: 7400
       protocol: UDP
     - port: 7480
+      protocol: TCP
+    - port: 7400
       protocol: TCP
   - from:
     - namespaceSelector: {}
