@@ -112,7 +112,8 @@ mod tests {
     fn cluster(states: &[Option<HostProbeStatus>]) -> Vec<NodeStatus> {
         let nodes = 1..=states.len() + 1;
         let members = Vec::from_iter(nodes.map(|node| {
-            json!({"node": node, "name": format!("n{node}"), "region": "eu", "zone": "eu", "address": format!("n{node}:7400")})
+            let name = format!("n{node}");
+            json!({"node": node, "name": name, "region": "eu", "address": format!("{name}:7400")})
         }));
         let configuration: Proposal = serde_json::from_value(json!({"member": members})).unwrap();
         let members = &configuration.members;
