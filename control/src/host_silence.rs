@@ -1,11 +1,11 @@
 //! When a follower probes its leader's host, and whether the host's silence may start an election (rule E17).
 //!
-//! A process can be silent for a second because it is busy, but its kernel still responds. So once a heartbeat is overdue,
-//! the follower sends [`PROBES`] probes that the kernel answers. If none is answered, the host is *silent*.
+//! A process can be silent for a second because it is busy, but its kernel still responds. So once a heartbeat is
+//! overdue, the follower sends [`PROBES`] probes that the kernel answers. If none is answered, the host is *silent*.
 //!
-//! A short network outage looks the same, and the election timeout would have tolerated it. After such an outage, a node
-//! [suspends](Suspension) its reports about all hosts, so that a flapping link causes at most one election. It keeps
-//! probing, and each further short outage renews the suspension.
+//! A short network outage looks the same, and the election timeout would have tolerated it. After such an outage, a
+//! node [suspends](Suspension) its reports about all hosts, so that a flapping link causes at most one election. It
+//! keeps probing, and each further short outage renews the suspension.
 
 use std::time::Duration;
 

@@ -30,8 +30,8 @@ pub struct TimingSettings {
 }
 
 impl Settings {
-    /// Returns the heartbeat interval. Keyspaces other than `default` use twice the configured interval, because there may
-    /// be many of them. The increase is capped so that five heartbeats still fit into an election timeout.
+    /// Returns the heartbeat interval. Keyspaces other than `default` use twice the configured interval, because there
+    /// may be many of them. The increase is capped so that five heartbeats still fit into an election timeout.
     #[must_use]
     pub fn heartbeat_interval(&self) -> Duration {
         let interval = self.timing.heartbeat_interval;

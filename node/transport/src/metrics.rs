@@ -173,13 +173,13 @@ impl TransportMetrics {
             host_silent: counter(
                 registry,
                 "synod_peer_host_silent_total",
-                "Times that the peer's host was reported silent, which means that its machine or network has probably failed.",
+                "Times that the peer's host was reported silent, so that its machine or network has probably failed.",
                 &["peer"],
             )?,
             host_probe_armed: gauge(
                 registry,
                 "synod_peer_host_probe_armed",
-                "1 while this node follows the peer, and would detect the loss of its machine before the election timeout.",
+                "1 while this node follows the peer, and host probes would detect the loss of its machine.",
                 &["peer"],
             )?,
             rejections: counter(

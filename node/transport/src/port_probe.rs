@@ -9,8 +9,8 @@
 //! | every [`PROBE_INTERVAL`] | peers that a [`FailureWatch`](crate::FailureWatch) selects | a follower may have nothing to send to its leader |
 //! | before a write | any peer that has stopped responding to writes | Linux sends a burst of only six ICMP errors to each host, which QUIC's packets would use up |
 //!
-//! A closed port is only a hint. A [failed machine](crate::host_probe), a frozen process and a network that filters ICMP
-//! cause none, and a firewall or a forged packet may cause a false one.
+//! A closed port is only a hint. A [failed machine](crate::host_probe), a frozen process and a network that filters
+//! ICMP cause none, and a firewall or a forged packet may cause a false one.
 
 use std::{
     io::{self, ErrorKind},

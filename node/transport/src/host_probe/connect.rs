@@ -1,7 +1,7 @@
 //! One probe of a host: a TCP connect to the number of its peer port.
 //!
-//! Nothing listens there, so the kernel answers with a reset, however busy its processes are. The result is read from the
-//! socket and not through the runtime, so that a pause of this process cannot hide a response.
+//! Nothing listens there, so the kernel answers with a reset, however busy its processes are. The result is read from
+//! the socket and not through the runtime, so that a pause of this process cannot hide a response.
 
 use std::{
     io::{self, ErrorKind},
@@ -79,8 +79,8 @@ fn classify(socket: &Socket, error: &io::Error) -> ProbeResult {
     }
 }
 
-/// A firewall's "port unreachable" causes the same error as a reset. Since Linux 5.8, only the former is also added to the
-/// socket's error queue.
+/// A firewall's "port unreachable" causes the same error as a reset. Since Linux 5.8, only the former is also added to
+/// the socket's error queue.
 #[cfg(target_os = "linux")]
 fn has_icmp_error(socket: &Socket) -> bool {
     rustix::net::recv(socket, &mut [0u8; 1], rustix::net::RecvFlags::ERRQUEUE).is_ok()

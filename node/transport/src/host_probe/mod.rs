@@ -175,7 +175,7 @@ impl<'a> HostMonitor<'a> {
                 if matches!(result, PathTest::Blocked) && !matches!(previous, Some(PathTest::Blocked)) {
                     info!(
                         peer = self.link.node.0,
-                        "TCP probes of the peer port get no answer, so the loss of this peer's machine is detected only by the election timeout"
+                        "TCP probes of the peer port get no answer, so failover after a machine's loss is slower"
                     );
                 }
                 if !matches!(result, PathTest::NoDirectPath) {
@@ -213,7 +213,7 @@ impl<'a> HostMonitor<'a> {
         PathTest::Blocked
     }
 
-    /// Returns the address at which the host has answered and its round trip, unless the link has since changed its path.
+    /// Returns the address at which the host has answered and its round trip, unless the link's path has changed.
     fn tested_path(self) -> Option<(SocketAddr, Duration)> {
         let PathTest::Answered {
             address, round_trip, ..
