@@ -20,6 +20,7 @@ pub const COMMANDS: &str = "
 cluster SIZE SYSTEM [OPTION..]  new nodes on empty disks; SYSTEM as in `majority`, `counts 4/2`. The options:
     alpha N, log N              the window, and the most slots that a journal keeps
     page N, cache N             the most bytes of votes in a promise, and of applied entries in memory
+    timeout N                   the election timeout in milliseconds
     without-L13                 after these: a new leader does not close the window of earlier ones with no-ops
     with-X8                     after that: a leader delays a retirement until the departing members have drained
     untimed                     at the end, for scenarios: only commands about time wake a node, clients wait for ever, journals
@@ -51,6 +52,7 @@ cut, heal A->B                  the link loses everything from now on, or no lon
 break A B                       their connections close, messages in flight are lost, and both nodes are notified
 port-closed N PEER              N is notified that PEER's port is closed, whether or not that is true
 port-closed N PEER MIN          the same; no other node has a reluctance below MIN
+host-silent N PEER              N is notified that PEER's host answers no probes, whether or not that is true
 measure N PEER SPAN             N finds that its round trip to PEER takes so long
 path-down N PEER                N finds that PEER does not respond, until the next `measure`
 relays N                        N finds that all others pass on what it sends them for their region; 1 and 2 are in one, 3 and 4, …
@@ -190,6 +192,7 @@ impl Cluster {
             ("path-down", [peer]) => self.report_path_down(name, self.name(peer)?),
             ("port-closed", [peer]) => self.report_closed_port(name, self.name(peer)?, 0),
             ("port-closed", [peer, min]) => self.report_closed_port(name, self.name(peer)?, number(min)?),
+            ("host-silent", [peer]) => self.report_silent_host(name, self.name(peer)?),
             ("measure", [peer, long]) => self.measure(name, self.name(peer)?, parse_duration(long)?, false),
             ("relays", []) => self.relays(name, u64::MAX, Duration::ZERO),
             ("relays", [far, long]) => self.relays(name, self.name(far)?, parse_duration(long)?),

@@ -106,6 +106,12 @@ impl Cluster {
         }
     }
 
+    /// Notifies a node that a peer's host is silent.
+    pub(crate) fn report_silent_host(&mut self, name: u64, peer: u64) {
+        let (node, min_reluctance) = (NodeId(peer), 0);
+        self.step(name, Input::HostSilent { node, min_reluctance });
+    }
+
     /// Notifies a node that a peer does not respond.
     pub(crate) fn report_path_down(&mut self, name: u64, peer: u64) {
         let node = self.node(name);

@@ -24,6 +24,7 @@ pub struct ClusterSetup {
     /// Whether leaders wait for departing members (X8), as in the product. A test opts in, because the wait only delays
     /// a retirement, and the earliest one is the hardest case for the other rules.
     pub(crate) awaits_drains: bool,
+    election_timeout: Duration,
     max_log_slots: u64,
     page_bytes: usize,
     cache_bytes: usize,
@@ -43,6 +44,7 @@ impl ClusterSetup {
         };
         Options {
             reluctance,
+            election_timeout: self.election_timeout,
             lease: self.lease,
             hand_back: self.hand_back,
             batch_interval: Duration::from_millis(1),
@@ -75,6 +77,7 @@ impl FromStr for ClusterSetup {
         };
         let (alpha, log) = (option("alpha", 16)?, option("log", 1 << 20)?);
         let (page, cache) = (option("page", 1 << 20)?, option("cache", 1 << 20)?);
+        let election_timeout = Duration::from_millis(option("timeout", 1000)?.into());
         let (size, system) = words.split_first().ok_or(ParseError::MissingSize)?;
         let members: Vec<_> = (1..=number::<u8>(size)?)
             .map(|node| (node.into(), 1, Role::Voter))
@@ -85,6 +88,7 @@ impl FromStr for ClusterSetup {
             untimed,
             closes_old_window,
             awaits_drains,
+            election_timeout,
             max_log_slots: log.into(),
             page_bytes: page as usize,
             cache_bytes: cache as usize,

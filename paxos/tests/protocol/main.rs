@@ -14,6 +14,7 @@ mod parts;
 mod released_messages;
 mod reports;
 mod scripts;
+mod silent_hosts;
 mod snapshots;
 mod transfers;
 mod watermarks;
