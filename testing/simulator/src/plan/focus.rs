@@ -47,6 +47,8 @@ pub(crate) enum FaultFocus {
     LongReadLeases,
     /// Logs are short and nodes are down for long, so that they need snapshots, which often fail.
     Snapshots,
+    /// The optional inputs change often, so that followers are often not fit to lead.
+    DriverInputs,
 }
 
 impl FaultFocus {
@@ -54,8 +56,8 @@ impl FaultFocus {
     /// of an earlier one.
     pub(crate) fn for_mutant(mutant: Mutant) -> &'static [FaultFocus] {
         use FaultFocus::{
-            Authentication, Changes, ClientLeases, LateTransfers, Leases, LocalReads, LongReadLeases, OldDisks, Pauses,
-            Restarts, Snapshots, Stragglers, UnknownOutcomes,
+            Authentication, Changes, ClientLeases, DriverInputs, LateTransfers, Leases, LocalReads, LongReadLeases,
+            OldDisks, Pauses, Restarts, Snapshots, Stragglers, UnknownOutcomes,
         };
         match mutant {
             Mutant::Core(
@@ -83,6 +85,7 @@ impl FaultFocus {
                 | CoreMutant::OwnVotesHeard,
             ) => &[Leases, LocalReads, LongReadLeases],
             Mutant::Core(CoreMutant::SnapshotSourcePinned) => &[Snapshots],
+            Mutant::Core(CoreMutant::UnfitNodeTakesHint) => &[UnknownOutcomes, DriverInputs],
             Mutant::Control(ControlMutant::RecoveryIgnoresChange | ControlMutant::RecoveryIgnoresPending) => &[Changes],
             Mutant::Control(ControlMutant::RecoveryTrustsDamage) => &[OldDisks],
             Mutant::ClockReadEarly => &[Leases, Pauses],
@@ -125,6 +128,7 @@ impl FaultFocus {
                 (plan.faults.pause, plan.faults.aim_at_leader) = (timeout * 8, 900);
                 plan.load.timeout = plan.load.timeout.max(timeout * 8);
             }
+            FaultFocus::DriverInputs => plan.driver.input_interval = Some(plan.tuning.election_timeout),
             FaultFocus::Snapshots => snapshots(plan),
             FaultFocus::Changes => changes(plan),
             FaultFocus::LateTransfers => late_transfers(plan),

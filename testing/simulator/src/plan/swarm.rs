@@ -62,6 +62,8 @@ pub struct Plan {
     pub(crate) leader_leases: LeaderLeasePlan,
     /// Whether the nodes run the leadership controller, with drains, slow nodes and a moving home region (E13).
     pub(crate) controls_leadership: bool,
+    /// Whether the nodes probe their leader's host, and also get false reports that it is silent (E17).
+    pub(crate) probes_hosts: bool,
     /// The settings of local reads, if they are enabled.
     pub(crate) local_reads: Option<LocalReadPlan>,
     /// The settings of the clients that hold leases, if there are any.
@@ -222,6 +224,8 @@ impl Plan {
             drift: *random.pick(&[0, 100, 1_000, 10_000]),
             // No seed of a regression test has such a remainder.
             controls_leadership: [0, 3, 10].contains(&(seed % 16)),
+            // Nor one of these.
+            probes_hosts: [1, 4, 6, 9, 10, 13, 14, 20].contains(&(seed % 23)),
             leader_leases: LeaderLeasePlan::default(),
             local_reads: None,
             client_leases: None,
@@ -245,6 +249,10 @@ impl Plan {
     /// Enables a mutant, and focuses the plan on the faults that expose it.
     #[must_use]
     pub fn with_mutant(mut self, mutant: Option<Mutant>) -> Plan {
+        if let Some(mutant) = mutant {
+            // The recorded seeds of the other rules were found without host probes.
+            self.probes_hosts = mutant.rule() == "E17";
+        }
         if let Some(mutant) = mutant.filter(|mutant| RecoveryPlan::is_needed_by(*mutant)) {
             return self.with_recovery_mutant(mutant);
         }

@@ -121,6 +121,16 @@ counted! {
         LeaderPaused = "a leader was paused",
         /// The followers of a running leader were notified that its port is closed.
         FalseHintAboutLeader = "the port of a running leader was reported closed",
+        /// A follower reported the silence of a leader whose process was down.
+        CrashedHostReported = "the host of a crashed leader was reported silent",
+        /// A follower reported the silence of a leader that a network fault had cut off.
+        UnreachableHostReported = "the host of an unreachable leader was reported silent",
+        /// A follower did not report a silent host, because of an earlier short outage.
+        SilenceSuspended = "the report of a silent host was suspended",
+        /// Together with another fault, a node was notified that a running leader's host is silent.
+        FalseSilenceWithFault = "a running leader was reported silent during a fault",
+        /// After the faults had stopped, a follower was notified that its running leader's host is silent.
+        FalseSilenceWithoutFault = "a running leader was reported silent after the faults",
         /// A new leader proposed a value that an earlier leader had proposed in the same slot.
         Recovered = "a value was recovered",
         /// A new leader proposed an earlier leader's value in a slot that also had votes for a different value.

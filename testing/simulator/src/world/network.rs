@@ -105,6 +105,11 @@ impl Network {
         self.links[self.link(from, to)].cuts == 0
     }
 
+    /// Returns whether the link from one node to another is neither cut nor clogged.
+    pub(crate) fn delivers(&self, now: TrueTime, from: NodeIndex, to: NodeIndex) -> bool {
+        self.is_open(from, to) && self.links[self.link(from, to)].clogged <= now
+    }
+
     /// Returns the arrival times of a message that is sent now: none, one or two.
     pub(crate) fn arrival_times(
         &mut self,

@@ -13,6 +13,7 @@ use crate::world::clock::{Clock, TrueTime};
 use crate::world::cluster::ReceivedMessages;
 use crate::world::cluster::control_requests::ControlRequests;
 use crate::world::cluster::event::NodeEvent;
+use crate::world::cluster::host_probes::HostMonitor;
 use crate::world::cluster::lease_clients::PendingTask;
 use crate::world::cluster::snapshots::SnapshotTransfers;
 use crate::world::disk::Disk;
@@ -30,6 +31,8 @@ pub(crate) struct Node {
     /// The durable chosen prefix before the last disk fault (R6).
     pub(crate) former_chosen_prefix: Slot,
     pub(crate) process: Option<Process>,
+    /// Whether the last crash took the whole machine down, so that it answers no probes until the next start.
+    pub(crate) machine_crashed: bool,
     /// Whether the process is paused, so that its events are queued.
     pub(crate) paused: bool,
     /// The time at which the current or last pause began.
@@ -97,6 +100,7 @@ pub(crate) struct Process {
     pub(crate) tasks: BTreeMap<u64, PendingTask>,
     pub(crate) control: ControlRequests,
     pub(crate) transfers: SnapshotTransfers,
+    pub(crate) host_monitor: HostMonitor,
     /// Whether the process believes that its disk has free space.
     pub(crate) may_write: bool,
     pub(crate) has_paused_values: bool,

@@ -99,6 +99,7 @@ impl Cluster {
             NodeEvent::Measure => self.on_measure(host),
             NodeEvent::ConnectionLost { peer } => self.step(host, Input::MessagesLost { node: peer.node() }),
             NodeEvent::PortClosed { peer } => self.on_port_closed(host, peer),
+            NodeEvent::HostProbe(event) => self.on_probe_event(host, event),
             NodeEvent::Task(task) => self.on_task(host, task),
             NodeEvent::AnswerVoteChecks => self.answer_vote_checks(host),
             NodeEvent::CheckLeases => {

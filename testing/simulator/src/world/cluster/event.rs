@@ -8,6 +8,7 @@ use crate::plan::fault_scheduler::FaultKind;
 use crate::world::clock::TrueTime;
 use crate::world::workload::OpId;
 
+use super::host_probes::ProbeEvent;
 use super::lease_clients::TaskRequest;
 use super::outage::OutageEvent;
 
@@ -58,6 +59,8 @@ pub(crate) enum NodeEvent {
     ConnectionLost { peer: NodeIndex },
     /// The transport reports that a peer's port is closed, which may be false.
     PortClosed { peer: NodeIndex },
+    /// The transport probes the leader's host, or reports a silent host.
+    HostProbe(ProbeEvent),
     /// A lease client's request arrives.
     Task(TaskRequest),
     /// The process checks for expired client leases.

@@ -64,6 +64,7 @@ impl Cluster {
     /// Injects a fault of this kind, aimed at `target`.
     pub(super) fn apply_fault(&mut self, kind: FaultKind, target: NodeIndex, random: &mut Random) -> CheckResult {
         self.send_false_port_hints(target);
+        self.send_false_host_hints(target);
         match kind {
             FaultKind::Crash => {
                 if self.nodes[target.index()].process.is_some() {

@@ -21,6 +21,7 @@ use crate::world::store::JournalContents;
 
 use super::control_requests::ControlRequests;
 use super::event::{Event, NodeEvent};
+use super::host_probes::HostMonitor;
 use super::snapshots::SnapshotTransfers;
 use super::{Cluster, ReceivedMessages, RunPhase};
 
@@ -145,6 +146,7 @@ impl Cluster {
             tasks: BTreeMap::new(),
             control: ControlRequests::default(),
             transfers: SnapshotTransfers::default(),
+            host_monitor: HostMonitor::default(),
             may_write: true,
             has_paused_values: false,
             takeover_requested: origin,
@@ -168,6 +170,7 @@ impl Cluster {
             self.schedule_at_node(self.plan.tuning.heartbeat_interval, host, NodeEvent::Measure);
         }
         self.start_local_reads(host);
+        self.start_host_probes(host);
         self.schedule_driver_inputs(host);
         if let Some(holding) = self.plan.client_leases {
             self.schedule_at_node(holding.second / 8, host, NodeEvent::CheckLeases);

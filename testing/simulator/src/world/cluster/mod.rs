@@ -6,7 +6,7 @@
 //! - [`driver`], [`applier`], [`messages`]: a node's events and outputs, its state machine, and its messages.
 //! - [`lifecycle`]: process starts and crashes.
 //! - [`requests`], [`lease_clients`]: the clients' operations and leases.
-//! - [`faults`], [`network`], [`disks`], [`port_hints`], [`driver_inputs`]: fault injection.
+//! - [`faults`], [`network`], [`disks`], [`port_hints`], [`host_probes`], [`driver_inputs`]: fault injection.
 //! - [`leader_leases`]: leader leases and leadership transfers.
 //! - [`admin`], [`control_requests`]: random configuration changes, and the requests of the control plane.
 //! - [`transitions`]: faults at the steps of changes and elections.
@@ -28,6 +28,7 @@ mod driver_inputs;
 pub(crate) mod event;
 mod faults;
 mod full_disks;
+pub(crate) mod host_probes;
 mod lasting_faults;
 mod leader_leases;
 mod leadership;
@@ -96,6 +97,7 @@ struct RandomStreams {
     holders: Random,
     lending: Random,
     hints: Random,
+    host_probes: Random,
     driver: Random,
 }
 
@@ -196,6 +198,7 @@ impl Cluster {
             tables: tables(&plan),
             flushed: Slot::ZERO,
             process: None,
+            machine_crashed: false,
             paused: false,
             paused_at: TrueTime::START,
             incarnation: Incarnation(1),
@@ -244,6 +247,7 @@ impl Cluster {
                 lending: stream(RandomStream::Lending).fork(),
                 driver: stream(RandomStream::Process).fork(),
                 hints: stream(RandomStream::Network).fork(),
+                host_probes: stream(RandomStream::Leadership).fork(),
             },
             fault_scheduler: FaultScheduler::new(plan.seed, plan.omitted.clone()),
             phase: RunPhase::Faults,

@@ -17,9 +17,11 @@ const FALSE_HINT_CHANCE: u32 = 200;
 const DELIVERY_CHANCE: u32 = 800;
 
 impl Cluster {
-    /// Usually notifies the peers that the port of the crashed node `host` is closed.
+    /// Usually notifies the peers that the port of the crashed node `host` is closed. Otherwise its machine is down.
     pub(super) fn send_port_hints(&mut self, host: NodeIndex) {
-        if self.random.hints.chance(PROCESS_ONLY_CHANCE) {
+        let is_process_only = self.random.hints.chance(PROCESS_ONLY_CHANCE);
+        self.nodes[host.index()].machine_crashed = !is_process_only;
+        if is_process_only {
             self.schedule_port_hints(host);
         }
     }
