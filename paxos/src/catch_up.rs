@@ -173,8 +173,8 @@ impl Replica {
         self.fetch();
     }
 
-    /// E9, E17: asks another peer now if the outstanding request went to the lost leader. After a hint, the request would
-    /// time out long after the campaign has begun, and a candidate cannot lead without the slots (L7).
+    /// E9, E17: asks another peer now if the outstanding request went to the lost leader. After a hint, it would time
+    /// out long after the campaign has begun, and a candidate cannot lead without the slots (L7).
     pub(crate) fn abandon_fetch_from_lost_leader(&mut self) {
         if let Some(asked) = self.catch_up.asked
             && self.election.is_lost_leader(&self.cx, asked.node)

@@ -295,7 +295,7 @@ impl Replica {
 
         match &self.role {
             Role::Leader(_) => {}
-            // E17: a node that would skip its first attempt (E5, E15) drops the hint, or it would only forget its leader.
+            // E17: a node that would skip its first attempt (E5, E15) drops the hint, and keeps its leader.
             Role::Follower
                 if self.election.failover.has_hint(FailureHint::HostSilent)
                     && !self.is_fit_to_lead()

@@ -165,7 +165,7 @@ pub enum Input {
         /// its pre-vote. A wrong value can delay an election or change its winner.
         min_reluctance: u32,
     },
-    /// E17: the host of a peer does not respond, so that it has probably failed or lost its network. If that node is the
+    /// E17: the host of a peer does not respond, so it has probably failed or lost its network. If that node is the
     /// leader, this node campaigns after a quarter of an election timeout. The report may be false or repeated. Limit
     /// the reports about a link that fails repeatedly, because each can cause an election.
     HostSilent {

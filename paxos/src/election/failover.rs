@@ -99,7 +99,7 @@ impl Context {
         }
     }
 
-    /// E8: returns the delay for this node's distance from `leader`. Within a region there is none, because the measured
+    /// E8: returns the delay for this node's distance from `leader`. Within a region there is none: the measured
     /// round trip mostly reflects pauses of the two processes.
     fn distance_delay(&self, leader: NodeId) -> Duration {
         let configuration = self.configurations.newest();
