@@ -26,10 +26,11 @@ pub fn lacks_replicas(row: &Keyspace, cluster: &[Member]) -> bool {
 pub fn restore_advice(name: &str) -> String {
     format!(
         "No replica of {name} remains, so it must be restored from a backup. If a recovery has fenced its nodes, \
-         export their data instead: synod recover --inspect DATA_DIR --settings FILE --out DIR. Then run, with \
-         --regions if it was placed: synod keyspace delete {name} --accept-risk lost-writes && synod keyspace purge \
-         {name} && synod snapshot restore FILE --keyspace {name} --home REGION --bump-revision 1000000000 \
-         --mark-compacted"
+         export their data instead: synod recover --inspect DATA_DIR --settings FILE --out DIR. If a removed node \
+         had a replica, its disk may be newer than the backup: synod recover --unsafe --keyspace {name} --settings \
+         FILE --from DATA_DIR --out FILE. Then run, with --regions if it was placed: synod keyspace delete {name} \
+         --accept-risk lost-writes && synod keyspace purge {name} && synod snapshot restore FILE --keyspace {name} \
+         --home REGION --bump-revision 1000000000 --mark-compacted"
     )
 }
 

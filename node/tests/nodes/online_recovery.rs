@@ -199,6 +199,7 @@ async fn a_partitioned_home_is_fenced_and_its_writes_are_exported() {
     await_complete(&cluster).await;
     let status = run_until(&cluster, &["status"], remedy).await;
     assert!(!status.contains("member replace"), "{status}");
+    assert!(status.contains("recover --unsafe --keyspace placed"), "{status}");
     let listing = format!("keyspace list --endpoints 127.0.0.1:{}", cluster.members[0].http);
     run_until(&cluster, &words(&listing), remedy).await;
     assert_eq!(quorum_systems(&cluster).await[..2], systems);
