@@ -210,7 +210,7 @@ fn print_cluster(keyspaces: &[ListedHistory]) {
         ]);
     }
     let ListedHistory { id, url, lineage, .. } = &keyspaces[0];
-    println!("cluster {} ({}) at {url}", id.cluster, hex(id.cluster_id));
+    println!("history {} of cluster {} at {url}", hex(id.cluster_id), id.cluster);
     println!("{}", table.build().with(Style::sharp()));
     match lineage {
         Some(LineageState::Abandoned) => println!(

@@ -58,6 +58,8 @@ async fn an_abandoned_recovery_captures_no_restore() {
     run(&cluster, "backup rollback default --latest --yes").await;
     assert!(put_archived(&cluster).await.0 < abandoned.0);
     let list = run(&cluster, "backup list").await;
+    let heading = format!("history {} of cluster test at ", continued.1);
+    assert!(list.contains(&heading), "{list}");
     let advice = list.lines().find(|line| line.contains("abandoned recovery"));
     assert!(advice.is_some_and(|line| line.ends_with(&abandoned.1)), "{list}");
 
