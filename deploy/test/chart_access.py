@@ -65,7 +65,6 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"adminToken": {"value": "short"}}, "adminToken"),
     ({"adminToken": {"enabled": False}, "operator": True}, "need the token"),
     ({"keyspaces": {"orders": {"port": 7480}}}, "already the admin port"),
-    ({"keyspaces": {"orders": {"port": 7400}}}, "already the peer port"),
     ({"keyspaces": {"users": {"port": 2479}}, "settings": {"listen": {"keyspaces": ORDERS}}}, "already that of orders"),
     ({"settings": {"failback_delay": 30}}, 'failback_delay is "30", but must be a duration'),
     ({"settings": {"limits": {"memory_budget": "1GiB"}}, "resources": {"memory": "1G"}}, "above the memory limit of 1G"),
@@ -161,6 +160,12 @@ def keyspace_ports_stay_limited() -> Iterator[str]:
         found = [entry for item in objects if item["metadata"]["name"] == "synod-keyspaces" for entry in item["spec"]["ingress"]]
         if found != wanted:
             yield f"with {name}, synod-keyspaces has the rules {found}"
+
+    objects = template({"keyspaces": {"orders": {"port": 7400}}})
+    for item in objects:
+        if item["kind"] == "NetworkPolicy" and item["metadata"]["name"] != "synod-keyspaces":
+            if any({"port": 7400, "protocol": "TCP"} in entry["ports"] for entry in item["spec"].get("ingress", [])):
+                yield f"{item['metadata']['name']} exposes a keyspace on the port of the host probes"
 
     # Manifests from before 0.7.0 do not admit host probes.
     for admits_probes in (True, False):

@@ -195,7 +195,7 @@ Arguments: configuration, the Secret's new data, the existing Secret.
   {{- end }}
   {{- $own := list }}
   {{- range list $manifests $patches }}{{ range dig "Service/synod" "spec" "ports" list . }}{{ $own = append $own (int .port) }}{{ end }}{{ end }}
-  {{- $owners := dict "2379" "the client port" "7400" "the peer port" "7480" "the admin port" }}
+  {{- $owners := dict "2379" "the client port" "7480" "the admin port" }}
   {{- range regexFindAll "[^,=]+=[^,]+:\\d+" ($patched | default $text | nospace) -1 }}
     {{- $name := splitList "=" . | first }}
     {{- $port := splitList ":" . | last | atoi }}

@@ -1,4 +1,7 @@
 {{- define "synod.networkpolicy" }}
+{{- /* The rule for host probes would expose a keyspace that listens on their port. */}}
+{{- $admitsProbes := true }}
+{{- range .keyspacePorts }}{{ if eq (int .port) 7400 }}{{ $admitsProbes = false }}{{ end }}{{ end }}
 {{- if .networkPolicy }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -24,7 +27,9 @@ spec:
       ports:
         - {port: 7400, protocol: UDP}
         - {port: 7480, protocol: TCP}
+        {{- if $admitsProbes }}
         - {port: 7400, protocol: TCP}
+        {{- end }}
     - from:
         - namespaceSelector: {}
           podSelector:
@@ -49,7 +54,9 @@ spec:
       ports:
         - {port: 7400, protocol: UDP}
         - {port: 7480, protocol: TCP}
+        {{- if $admitsProbes }}
         - {port: 7400, protocol: TCP}
+        {{- end }}
     # DNS may be in kube-system, on the machine, or the provider's.
     - ports:
         - {port: 53, protocol: UDP}
@@ -76,7 +83,9 @@ spec:
   {{ $direction }}:
     - ports:
         - {port: 7400, protocol: UDP}
+        {{- if $admitsProbes }}
         - {port: 7400, protocol: TCP}
+        {{- end }}
     {{- if hasPrefix "mcs" $.network }}
     - {{ $peers }}: {{ toJson $private }}
       ports:
