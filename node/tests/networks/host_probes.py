@@ -4,8 +4,10 @@ import json
 import signal
 import time
 from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
 
-from machines import Cluster, add_rule, create_machines, ipv4, sh, until
+from machines import Cluster, add_rule, create_machines, ipv4, ipv6, sh, until
 
 ARMED, REPORTS = "synod_peer_host_probe_armed", "synod_peer_host_silent_total"
 LEADER, FOLLOWERS = 1, (2, 3)
@@ -14,9 +16,9 @@ LEADER, FOLLOWERS = 1, (2, 3)
 TIMEOUT_SECONDS, INTERRUPTION_SECONDS = 8, 3
 
 
-def start_cluster(synod, started, timeouts=(TIMEOUT_SECONDS,) * 3):
+def start_cluster(synod, started, timeouts=(TIMEOUT_SECONDS,) * 3, address=ipv4):
     """Returns three nodes with these election timeouts, of which n1 leads."""
-    cluster = Cluster(synod, [ipv4(node) for node in (1, 2, 3)], ["us", "eu", "ap"], ["--home=us"])
+    cluster = Cluster(synod, [address(node) for node in (1, 2, 3)], ["us", "eu", "ap"], ["--home=us"], reach=address)
     started(cluster)
     for node, seconds in zip(cluster.nodes, timeouts, strict=True):
         cluster.start(node, settings=[f"timing.election_timeout={seconds}s"])
@@ -29,7 +31,7 @@ def await_first_leader(cluster):
     def is_followed():
         if all(status(cluster, node)["leader"] == LEADER for node in cluster.nodes):
             return True
-        cluster.execute([cluster.synod, "move-leader", f"--to={LEADER}", f"--endpoints={ipv4(LEADER)}:2379"])
+        cluster.execute([cluster.synod, "move-leader", f"--to={LEADER}", f"--endpoints={cluster.reach(LEADER)}:2379"])
 
     until("n1 leads", is_followed)
 
@@ -114,6 +116,22 @@ def blocked_host_probes(synod, started):
         assert about_leader(cluster, REPORTS) == [0, 0]
 
 
+def rejected_host_probes(address, synod, started):
+    """ICMP "port unreachable" causes the same socket error as the host's reset, but must not arm the probes."""
+    create_machines(3, has_ipv4=address is ipv4)
+    cluster = start_cluster(synod, started, address=address)
+    await_armed(cluster)
+    # Errors that the rate limit suppresses would disarm the probes too.
+    for setting in ("ipv4/icmp_ratelimit", "ipv6/icmp/ratelimit"):
+        Path("/proc/sys/net", setting).write_text("0")
+    add_rule("tcp dport 7400 reject with icmpx port-unreachable")
+    await_log(cluster, "TCP probes of the peer port get no answer")
+    until("the probes are disarmed", lambda: about_leader(cluster, ARMED) == [0, 0])
+    assert_tolerated(cluster, leader_frozen(cluster))
+    sh("nft delete table inet test")
+    await_armed(cluster)
+
+
 def frozen_leader_and_short_outages(synod, started):
     create_machines(3)
     cluster = start_cluster(synod, started)
@@ -135,3 +153,4 @@ def frozen_leader_and_short_outages(synod, started):
 
 
 CASES = {case.__name__: case for case in (silent_machine, blocked_host_probes, frozen_leader_and_short_outages)}
+CASES |= {f"rejected_host_probes_{ip.__name__}": partial(rejected_host_probes, ip) for ip in (ipv4, ipv6)}

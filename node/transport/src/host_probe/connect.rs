@@ -63,6 +63,11 @@ impl Probe {
 fn open(local: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(local), Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
+    // IPv4 sockets add ICMP errors to their error queue without being asked.
+    #[cfg(target_os = "linux")]
+    if local.is_ipv6() {
+        nix::sys::socket::setsockopt(&socket, nix::sys::socket::sockopt::Ipv6RecvErr, &true)?;
+    }
     // An explicit bind would reserve the source port for all destinations.
     if !local.ip().is_unspecified() {
         socket.bind(&local.into())?;
@@ -75,6 +80,8 @@ fn classify(socket: &Socket, error: &io::Error) -> ProbeResult {
         _ if has_icmp_error(socket) => ProbeResult::Unanswered,
         ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset => ProbeResult::Answered,
         ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable | ErrorKind::TimedOut => ProbeResult::Unanswered,
+        // A policy forbids the connect, which has the same effect as a firewall that drops it.
+        ErrorKind::PermissionDenied => ProbeResult::Unanswered,
         _ => ProbeResult::NotSent,
     }
 }
