@@ -198,7 +198,7 @@ impl Transport {
     }
 
     /// Returns whether the silence of a peer's host would be reported. Returns `None` if no watch selects the peer, or
-    /// its first probe is not finished.
+    /// no probe has given a result.
     pub fn host_probe_state(&self, peer: NodeId) -> Option<HostProbeState> {
         let link = self.shared.link(peer)?;
         HostMonitor::new(&link, &self.shared).state()

@@ -12,7 +12,7 @@
 mod connect;
 
 use std::{
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::atomic::{AtomicU64, Ordering},
     time::{Duration, Instant},
 };
@@ -68,7 +68,7 @@ impl HostRecord {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PathTest {
     Answered {
         address: SocketAddr,
@@ -79,6 +79,46 @@ enum PathTest {
     },
     Blocked,
     NoDirectPath,
+    /// This node could not send the probe, which says nothing about the path.
+    NotSent,
+}
+
+impl PathTest {
+    /// Probes `address` from `local`. The round trips are those of the connection to the peer.
+    async fn run(local: IpAddr, address: SocketAddr, min_round_trip: Duration, round_trip: Duration) -> PathTest {
+        let sent = Instant::now();
+        let mut probe = Probe::send(local, address);
+        // An answer within the first wait is not the host's, unless the peer is near or this task wakes up late.
+        let waits = [min_round_trip / 4]
+            .into_iter()
+            .chain((0..PATH_TEST_STEPS).map(|_| PATH_TEST_STEP));
+        for wait in waits {
+            if probe.result() == ProbeResult::Unanswered {
+                sleep(wait).await;
+            }
+            match probe.result() {
+                ProbeResult::Unanswered => {}
+                ProbeResult::NotSent => return PathTest::NotSent,
+                ProbeResult::Answered => {
+                    return PathTest::Answered {
+                        address,
+                        round_trip,
+                        is_intercepted: min_round_trip >= MIN_DISTANT_ROUND_TRIP && sent.elapsed() < min_round_trip / 2,
+                    };
+                }
+            }
+        }
+        PathTest::Blocked
+    }
+
+    /// Returns what is known about the path after this test. If a working path loses one probe, the cause may be packet
+    /// loss, an outage or a failed link, so only a second test shows that it is blocked.
+    fn conclusion(self, previous: Option<PathTest>) -> Option<PathTest> {
+        match (previous, self) {
+            (Some(PathTest::Answered { .. }), PathTest::Blocked) => None,
+            _ => Some(self),
+        }
+    }
 }
 
 /// The suspension of this node's reports, which the monitors of all peers share.
@@ -126,6 +166,7 @@ impl<'a> HostMonitor<'a> {
         }
         let path = (*self.link.host.path.lock())?;
         Some(match path {
+            PathTest::NotSent => return None,
             PathTest::Blocked => HostProbeState::Blocked,
             PathTest::NoDirectPath => HostProbeState::NoDirectPath,
             PathTest::Answered { is_intercepted, .. } if is_intercepted => HostProbeState::Intercepted,
@@ -171,14 +212,13 @@ impl<'a> HostMonitor<'a> {
             // A failed test says nothing about the path if the peer itself has failed.
             let is_heard = self.link.host.received_at().elapsed() < heartbeat_interval * 2;
             if is_heard || matches!(result, PathTest::Answered { .. }) {
-                let previous = self.link.host.path.lock().replace(result);
-                if matches!(result, PathTest::Blocked) && !matches!(previous, Some(PathTest::Blocked)) {
-                    info!(
-                        peer = self.link.node.0,
-                        "TCP probes of the peer port get no answer, so failover after a machine's loss is slower"
-                    );
+                let previous = *self.link.host.path.lock();
+                let path = result.conclusion(previous);
+                *self.link.host.path.lock() = path;
+                if path != previous {
+                    self.log_failed_test(path);
                 }
-                if !matches!(result, PathTest::NoDirectPath) {
+                if !matches!(path, None | Some(PathTest::NoDirectPath)) {
                     interval = PATH_TEST_INTERVAL;
                 }
             }
@@ -187,30 +227,28 @@ impl<'a> HostMonitor<'a> {
         }
     }
 
+    fn log_failed_test(self, path: Option<PathTest>) {
+        let peer = self.link.node.0;
+        match path {
+            Some(PathTest::Blocked) => info!(
+                peer,
+                "TCP probes of the peer port get no answer, so failover after a machine's loss is slower"
+            ),
+            Some(PathTest::NotSent) => warn!(
+                peer,
+                "cannot open a socket for host probes, check the limits on open files and local ports"
+            ),
+            _ => {}
+        }
+    }
+
     async fn test_path(self) -> PathTest {
         let Some(address) = self.link.direct_address() else {
             return PathTest::NoDirectPath;
         };
         let min_round_trip = self.link.min_round_trip().unwrap_or_default();
-        let sent = Instant::now();
-        let mut probe = self.send_probe(address);
-        // An answer within the first wait is not the host's, unless the peer is near or this task wakes up late.
-        let waits = [min_round_trip / 4]
-            .into_iter()
-            .chain((0..PATH_TEST_STEPS).map(|_| PATH_TEST_STEP));
-        for wait in waits {
-            if probe.result() == ProbeResult::Unanswered {
-                sleep(wait).await;
-            }
-            if probe.result() == ProbeResult::Answered {
-                return PathTest::Answered {
-                    address,
-                    round_trip: self.link.round_trip().unwrap_or(min_round_trip),
-                    is_intercepted: min_round_trip >= MIN_DISTANT_ROUND_TRIP && sent.elapsed() < min_round_trip / 2,
-                };
-            }
-        }
-        PathTest::Blocked
+        let round_trip = self.link.round_trip().unwrap_or(min_round_trip);
+        PathTest::run(self.shared.local_address.ip(), address, min_round_trip, round_trip).await
     }
 
     /// Returns the address at which the host has answered and its round trip, unless the link's path has changed.
@@ -298,5 +336,34 @@ impl<'a> HostMonitor<'a> {
                 return self.update_gauge();
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
+
+    #[tokio::test]
+    async fn a_local_error_is_not_taken_for_a_blocked_path() {
+        let not_local = Ipv4Addr::new(192, 0, 2, 1).into();
+        let result = PathTest::run(not_local, PEER, Duration::ZERO, Duration::ZERO).await;
+        assert_eq!(result, PathTest::NotSent);
+    }
+
+    #[test]
+    fn a_working_path_is_disarmed_by_one_unanswered_test_and_blocked_after_two() {
+        let answered = PathTest::Answered {
+            address: PEER,
+            round_trip: Duration::ZERO,
+            is_intercepted: false,
+        };
+        let after_one = PathTest::Blocked.conclusion(Some(answered));
+        assert_eq!(after_one, None);
+        assert_eq!(PathTest::Blocked.conclusion(after_one), Some(PathTest::Blocked));
+        assert_eq!(answered.conclusion(after_one), Some(answered));
     }
 }
