@@ -1,6 +1,5 @@
 //! `synod quorum check`: verifies that a quorum system is safe, and shows which failures it tolerates.
 
-use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -13,8 +12,8 @@ use settings::{SettingError, document, genesis};
 
 use super::describe::{describe, to_json};
 use super::export::KEYSPACE_KEY;
-use super::grid;
 use super::plan::hypothetical_members;
+use super::target::replace_system;
 use crate::output::{invalid_usage, is_json, print_json};
 
 #[derive(Debug, Args)]
@@ -60,7 +59,10 @@ impl CheckArgs {
             None => with_majority(hypothetical_members(&self.regions, &self.nodes)?),
         };
         Ok(match &self.system {
-            Some(system) => checked.and_then(|members| with_system(&members, system)),
+            Some(system) => checked.and_then(|members| {
+                let invalid = |error| vec![SettingError::new("", "--system", format!("is invalid: {error}"))];
+                replace_system(&members, system).map_err(invalid)
+            }),
             None => checked,
         })
     }
@@ -110,21 +112,6 @@ fn with_majority(members: Vec<Member>) -> Checked {
     };
     let error = |fault: &ConfigurationError| SettingError::new("", "", fault.to_string());
     Configuration::new(proposal).map_err(|faults| faults.iter().map(error).collect())
-}
-
-/// Replaces the quorum system of `configuration` with the value of `--system`.
-fn with_system(configuration: &Configuration, text: &str) -> Checked {
-    let invalid = |error: &dyn Display| vec![SettingError::new("", "--system", format!("is invalid: {error}"))];
-    let system = if grid::is_bare(text) {
-        grid::choose(configuration).map_err(|error| invalid(&error))?
-    } else {
-        SystemSpec::read(text, configuration.members()).map_err(|error| invalid(&error))?
-    };
-    let proposal = Proposal {
-        system,
-        ..configuration.proposal().clone()
-    };
-    Configuration::new(proposal).map_err(|faults| invalid(&faults))
 }
 
 /// Parses the configuration in a file.

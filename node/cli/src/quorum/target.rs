@@ -75,17 +75,21 @@ pub(crate) fn with_system(now: &Configuration, members: Vec<Member>, text: &str)
         members,
         ..now.proposal().clone()
     })?;
-    let invalid = |error: &dyn ToString| anyhow!("--system is invalid for the new members: {}", error.to_string());
+    replace_system(&with_majority, text).map_err(|error| anyhow!("--system is invalid for the new members: {error}"))
+}
+
+/// Replaces the quorum system of `configuration` with the one in `text`, and keeps its epoch.
+pub(super) fn replace_system(configuration: &Configuration, text: &str) -> Result<Configuration> {
     let system = if grid::is_bare(text) {
-        grid::choose(&with_majority).map_err(|error| invalid(&error))?
+        grid::choose(configuration)?
     } else {
-        SystemSpec::read(text, with_majority.members()).map_err(|error| invalid(&error))?
+        SystemSpec::read(text, configuration.members())?
     };
     let proposal = Proposal {
         system,
-        ..with_majority.proposal().clone()
+        ..configuration.proposal().clone()
     };
-    Configuration::new(proposal).map_err(|faults| invalid(&faults))
+    Ok(Configuration::new(proposal)?)
 }
 
 /// Returns the quorum system of a parsed file, if it is given as text.

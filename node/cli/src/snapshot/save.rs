@@ -124,12 +124,8 @@ impl SaveArgs {
             .build()
             .context("cannot start the runtime")?;
         let endpoints = self.endpoints_or(CLIENT_ENDPOINTS_VARIABLE, DEFAULT_CLIENT_ENDPOINT);
-        let is_default = self.endpoints.is_empty() && endpoints_in(CLIENT_ENDPOINTS_VARIABLE).is_none();
-        if is_default && endpoints_in(ENDPOINTS_VARIABLE).is_some() {
-            eprintln!(
-                "warning: saving from {DEFAULT_CLIENT_ENDPOINT}. To save the cluster in {ENDPOINTS_VARIABLE}, pass \
-                 --keyspace {DEFAULT}"
-            );
+        if let Some(warning) = describe_ignored_variable(&self.endpoints, |name| endpoints_in(name).is_some()) {
+            eprintln!("warning: {warning}");
         }
 
         let timeout = self.timeout.unwrap_or(CONNECT_TIMEOUT);
@@ -308,6 +304,18 @@ fn print_saved(saved: &[(String, PathBuf, BackupSummary)]) {
     }
 }
 
+/// Returns a warning if a backup through the client port comes from the default address, although the environment names
+/// the admin ports of a cluster. `is_set` tells whether a variable has endpoints.
+fn describe_ignored_variable(given: &[String], is_set: impl Fn(&str) -> bool) -> Option<String> {
+    let is_default = given.is_empty() && !is_set(CLIENT_ENDPOINTS_VARIABLE);
+    (is_default && is_set(ENDPOINTS_VARIABLE)).then(|| {
+        format!(
+            "saving from {DEFAULT_CLIENT_ENDPOINT}. To save the cluster in {ENDPOINTS_VARIABLE}, pass --keyspace \
+             {DEFAULT}"
+        )
+    })
+}
+
 fn try_endpoints(endpoints: &[impl AsRef<str>], save: impl Fn(&str) -> Result<BackupSummary>) -> Result<BackupSummary> {
     let mut reasons = Vec::new();
     for endpoint in endpoints {
@@ -317,4 +325,21 @@ fn try_endpoints(endpoints: &[impl AsRef<str>], save: impl Fn(&str) -> Result<Ba
         }
     }
     Err(anyhow!(reasons.join("; ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ignored_admin_endpoints_cause_a_warning_only_if_the_default_address_is_used() {
+        let describe = |given: &[String], set: &[&str]| describe_ignored_variable(given, |name| set.contains(&name));
+        assert_eq!(
+            describe(&[], &["SYNOD_ENDPOINTS"]).as_deref(),
+            Some("saving from 127.0.0.1:2379. To save the cluster in SYNOD_ENDPOINTS, pass --keyspace default")
+        );
+        assert_eq!(describe(&[], &[]), None);
+        assert_eq!(describe(&[], &["SYNOD_ENDPOINTS", "SYNOD_CLIENT_ENDPOINTS"]), None);
+        assert_eq!(describe(&["db1:2379".to_owned()], &["SYNOD_ENDPOINTS"]), None);
+    }
 }
