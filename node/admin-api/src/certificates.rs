@@ -47,7 +47,7 @@ pub struct LoadedCertificate {
     pub fingerprint: String,
     /// The SHA-256 digest of the public key, in hexadecimal. A renewed CA keeps it.
     pub key_id: String,
-    /// The key ID of its issuer, if that is in `certificates.ca_file`.
+    /// The key ID of the CA in `certificates.ca_file` that has issued it, directly or through intermediate CAs.
     pub issuer_key_id: Option<String>,
     /// The first second of its validity, as a Unix timestamp. 0.6.0 does not report it.
     pub not_before: Option<i64>,
@@ -64,12 +64,31 @@ pub struct RecentClient {
     pub port: String,
     /// The keyspace whose own CA has admitted the client.
     pub keyspace: Option<String>,
-    /// The key ID of its issuer, if that is in `certificates.ca_file`.
+    /// The key ID of the CA in `certificates.ca_file` that has issued it, directly or through intermediate CAs.
     pub issuer_key_id: Option<String>,
     /// The source address of the last connection.
     pub address: SocketAddr,
     /// The milliseconds since it was last seen, or `None` while a connection is open.
     pub idle_ms: Option<u64>,
+}
+
+impl LoadedCertificates {
+    /// Returns the length of the longest list that can only be from the CAs with these key IDs, because its port or
+    /// keyspace trusts no other. A node of 0.6.0 tells no more than that.
+    #[must_use]
+    pub fn count_revocations(&self, keys: &BTreeSet<String>) -> usize {
+        let cas = Vec::from_iter(self.certificates.iter().filter(|one| one.is_trusted_ca()));
+        let has_no_other = |setting: String| {
+            let mut others = cas.iter().filter(|one| !keys.contains(&one.key_id));
+            others.all(|one| one.setting() != setting)
+        };
+        let own = cas
+            .iter()
+            .filter(|ca| keys.contains(&ca.key_id) && has_no_other(ca.setting()));
+        own.filter_map(|ca| self.revoked.get(&ca.list_setting()?).copied())
+            .max()
+            .unwrap_or(0)
+    }
 }
 
 impl LoadedCertificate {
@@ -78,6 +97,17 @@ impl LoadedCertificate {
     pub fn is_trusted_ca(&self) -> bool {
         use CertificateKind::{Ca, ClientTlsCa, HttpTlsCa, KeyspaceCa};
         matches!(self.kind, Ca | ClientTlsCa | HttpTlsCa | KeyspaceCa)
+    }
+
+    /// Returns the setting of the revocation list beside a client CA, or `None` for any other certificate.
+    #[must_use]
+    pub fn list_setting(&self) -> Option<String> {
+        match (self.kind, &self.keyspace) {
+            (CertificateKind::ClientTlsCa, _) => Some("client_tls.client_crl_file".to_owned()),
+            (CertificateKind::HttpTlsCa, _) => Some("http_tls.client_crl_file".to_owned()),
+            (CertificateKind::KeyspaceCa, Some(name)) => Some(format!("client_tls.keyspace_ca_dir/{name}.crl")),
+            _ => None,
+        }
     }
 
     /// Returns the setting that names its file.

@@ -130,14 +130,15 @@ pub(super) fn run(args: RenewArgs) -> Result<()> {
     Ok(())
 }
 
-/// Records the present members. Returns a warning if they are unknown.
-fn check_members(options: &MembershipOptions, directory: &mut ClusterDirectory) -> Result<Option<String>> {
-    let unverified = freshness::check_and_record_members(options, directory)?;
-    Ok(unverified.map(|reason| {
+/// Records the present members. Returns warnings if they are unknown, or some have not responded.
+fn check_members(options: &MembershipOptions, directory: &mut ClusterDirectory) -> Result<Vec<String>> {
+    let checked = freshness::check_and_record_members(options, directory)?;
+    let unverified = checked.unverified.map(|reason| {
         format!(
             "could not verify the present members ({reason}), so removed nodes may have been renewed too. {OUTDATED}"
         )
-    }))
+    });
+    Ok(unverified.into_iter().chain(checked.warning).collect())
 }
 
 /// Warns of the CAs that the nodes trust once they get these files. An administrator may have removed them there.

@@ -58,17 +58,18 @@ fn add_machines(arguments: &Arguments, mut directory: ClusterDirectory, specs: &
     let cluster = directory.ca().cluster().to_owned();
     let new = (0..specs.len()).map(|index| describe_node(specs, index, arguments.base_port));
     let new = new.collect::<Result<Vec<_>>>()?;
-    let unverified = freshness::check_and_record_members(&arguments.membership, &mut directory)?;
+    let checked = freshness::check_and_record_members(&arguments.membership, &mut directory)?;
     let regions = directory.regions();
     let added = directory.add_nodes(&new)?;
 
-    let mut warnings = Vec::from_iter(unverified.iter().map(|reason| {
+    let mut warnings = Vec::from_iter(checked.unverified.iter().map(|reason| {
         format!(
             "could not verify the present members and their addresses ({reason}), so the seeds, the settings and the \
              certificate names may come from removed nodes. {}",
             freshness::OUTDATED
         )
     }));
+    warnings.extend(checked.warning);
     for (node, spec) in added.iter().zip(specs) {
         warnings.extend(list_warnings(node, spec, arguments.directory()));
     }
@@ -99,7 +100,7 @@ fn add_machines(arguments: &Arguments, mut directory: ClusterDirectory, specs: &
         json!({
             "cluster": cluster,
             "nodes": nodes,
-            "members_verified": unverified.is_none(),
+            "members_verified": checked.unverified.is_none(),
             "promote_command": promote_command,
             "warnings": warnings,
         }),

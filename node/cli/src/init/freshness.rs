@@ -5,14 +5,14 @@
 //! which gets a warning, because the commands must work before the first start, and after certificates have expired.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::path::Path;
 
 use admin_api::certificates::{LoadedCertificate, LoadedCertificates, PATH};
 use anyhow::{Result, bail};
 use client::connection::ConnectError;
-use client::survey::admin::{RequestError, get};
+use client::survey::admin::{RequestError, get, get_unverified};
 use client::survey::cluster_status::Endpoints;
-use client::survey::unverified::get_unverified;
 use control::verdict::CertificateKind;
 use layout::inspect::{CertificateSummary, start_of_validity};
 use layout::{CA_DAYS, ClusterDirectory, NODE_DAYS, RotationStep};
@@ -30,28 +30,47 @@ pub(crate) fn check(options: &MembershipOptions, directory: &ClusterDirectory) -
     if options.offline {
         return Ok(Vec::new());
     }
-    Ok(Vec::from_iter(compare(options, directory)?.map(format_unknown)))
+    Ok(Vec::from_iter(
+        compare(options, directory)?.map(|gap| format_unknown(&gap)),
+    ))
 }
 
 /// Like [`check`], for a command that needs only the CA in `dir`.
 pub(crate) fn check_path(options: &MembershipOptions, dir: &Path) -> Result<Vec<String>> {
     match ClusterDirectory::open(dir) {
         Ok(directory) => check(options, &directory),
-        Err(error) => Ok(vec![format_unknown(error.to_string())]),
+        Err(error) => Ok(vec![format_unknown(&error)]),
     }
 }
 
-/// Like [`check`], and records the present members. Returns the reason if either was not possible.
+/// What [`check_and_record_members`] could not do.
+pub(crate) struct MemberCheck {
+    /// Why the present members are unknown.
+    pub(crate) unverified: Option<String>,
+    /// A warning that only some members were compared with the directory.
+    pub(crate) warning: Option<String>,
+}
+
+/// Like [`check`], and records the present members.
 pub(crate) fn check_and_record_members(
     options: &MembershipOptions,
     directory: &mut ClusterDirectory,
-) -> Result<Option<String>> {
-    if !options.offline
-        && let Some(reason) = compare(options, directory)?
-    {
-        return Ok(Some(reason));
-    }
-    options.update(directory)
+) -> Result<MemberCheck> {
+    let gap = if options.offline {
+        None
+    } else {
+        compare(options, directory)?
+    };
+    Ok(match gap {
+        None | Some(ComparisonGap::MissingMembers(_)) => MemberCheck {
+            unverified: options.update(directory)?,
+            warning: gap.map(|gap| format_unknown(&gap)),
+        },
+        Some(gap) => MemberCheck {
+            unverified: Some(gap.to_string()),
+            warning: None,
+        },
+    })
 }
 
 /// Fails if one of these members, each given by its number and name, has something newer than the directory. The error
@@ -81,7 +100,7 @@ pub(crate) fn check_members<'a>(
     )
 }
 
-fn format_unknown(reason: String) -> String {
+fn format_unknown(reason: &dyn Display) -> String {
     format!(
         "could not compare the directory with the cluster ({reason}). An outdated copy of it would undo a CA \
          rotation, a renewal or a revocation"
@@ -99,14 +118,41 @@ struct Response {
     /// `None` for a release without that route.
     loaded: Option<LoadedCertificates>,
     /// Why the node's certificate could not be verified.
-    tls_error: Option<String>,
+    tls_error: Option<RequestError>,
 }
 
-/// Fails if a member has something newer. Returns the reason if no member is known to have responded.
-fn compare(options: &MembershipOptions, directory: &ClusterDirectory) -> Result<Option<String>> {
+/// Why an endpoint has given no verified response.
+#[derive(Debug, thiserror::Error)]
+enum QueryError {
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error("{tls_error}; without verification: {cause}")]
+    Unverified {
+        tls_error: Box<RequestError>,
+        cause: Box<RequestError>,
+    },
+    #[error("{endpoint} is not a node of this cluster")]
+    OtherCluster { endpoint: String },
+    #[error("{endpoint}: invalid response: {cause}")]
+    InvalidResponse { endpoint: String, cause: serde_json::Error },
+}
+
+/// Why the directory was not compared with every member.
+#[derive(Debug, thiserror::Error)]
+enum ComparisonGap {
+    #[error("no admin port is known: pass --endpoints")]
+    NoEndpoints,
+    #[error("no node responded: {0}")]
+    NoResponse(QueryError),
+    #[error("no verified response from {}", .0.join(", "))]
+    MissingMembers(Vec<String>),
+}
+
+/// Fails if a member has something newer. Returns the reason unless every member is known to have responded.
+fn compare(options: &MembershipOptions, directory: &ClusterDirectory) -> Result<Option<ComparisonGap>> {
     let nodes = options.nodes.resolve(Some(directory));
     if nodes.endpoints.is_empty() {
-        return Ok(is_from_init(directory).then(|| "no admin port is known: pass --endpoints".to_owned()));
+        return Ok(is_from_init(directory).then_some(ComparisonGap::NoEndpoints));
     }
     nodes.trust.install();
     let responses = std::thread::scope(|scope| {
@@ -121,34 +167,62 @@ fn compare(options: &MembershipOptions, directory: &ClusterDirectory) -> Result<
     let members = distinct.filter_map(|one| Some((one.status.node, one.status.name.as_str(), one.loaded.as_ref()?)));
     check_members(directory, members, "--offline")?;
 
-    let reasons = responses
-        .into_iter()
-        .map(|response| response.map_or_else(Some, |one| one.tls_error));
-    let reasons: Option<Vec<String>> = reasons.collect();
-    Ok(reasons.and_then(|all| Some(format!("no node responded: {}", all.first()?))))
+    Ok(find_gap(responses))
+}
+
+/// Compares the verified responses with the newest configuration among them.
+fn find_gap(responses: Vec<Result<Response, QueryError>>) -> Option<ComparisonGap> {
+    let (mut verified, mut errors) = (Vec::new(), Vec::new());
+    for response in responses {
+        match response {
+            Ok(Response {
+                tls_error: Some(error), ..
+            }) => errors.push(error.into()),
+            Ok(response) => verified.push(response.status),
+            Err(error) => errors.push(error),
+        }
+    }
+
+    let epoch = |status: &&NodeStatus| status.newest().map(|newest| newest.configuration.epoch);
+    let Some(newest) = verified.iter().max_by_key(epoch) else {
+        return errors.into_iter().next().map(ComparisonGap::NoResponse);
+    };
+    let members = newest.newest_members().iter();
+    let missing = members.filter(|member| verified.iter().all(|status| status.node != member.node));
+    let names = Vec::from_iter(missing.map(|member| member.name.clone()));
+    (!names.is_empty()).then_some(ComparisonGap::MissingMembers(names))
+}
+
+/// Returns a node's status, and its certificates unless its release lacks that route.
+fn fetch_pages(get: impl Fn(&str) -> Result<String, RequestError>) -> Result<(String, Option<String>), RequestError> {
+    let status = get("/v1/status")?;
+    match get(PATH) {
+        Ok(loaded) => Ok((status, Some(loaded))),
+        Err(RequestError::Status { code: 404, .. }) => Ok((status, None)),
+        Err(error) => Err(error),
+    }
 }
 
 /// Asks a node. After a rotation, an outdated directory cannot verify any node, and after the expiry no directory can.
 /// So the node is then asked without verification.
-fn ask(endpoint: &str, nodes: &Endpoints, directory: &ClusterDirectory) -> Result<Response, String> {
-    const STATUS_PATH: &str = "/v1/status";
-    let unverified = |path| get_unverified(endpoint, path, &nodes.trust, nodes.timeout);
-    let (status, loaded, tls_error) = match get(endpoint, STATUS_PATH, nodes.timeout) {
-        Ok(status) => match get(endpoint, PATH, nodes.timeout) {
-            Ok(loaded) => (status, Some(loaded), None),
-            Err(RequestError::Status { code: 404, .. }) => (status, None, None),
-            Err(error) => return Err(error.to_string()),
-        },
+fn ask(endpoint: &str, nodes: &Endpoints, directory: &ClusterDirectory) -> Result<Response, QueryError> {
+    let ((status, loaded), tls_error) = match fetch_pages(|path| get(endpoint, path, nodes.timeout)) {
+        Ok(pages) => (pages, None),
         Err(
             error @ RequestError::Connect {
                 cause: ConnectError::Tls(_) | ConnectError::TlsConfig(_),
                 ..
             },
-        ) => {
-            let status = unverified(STATUS_PATH).ok_or_else(|| error.to_string())?;
-            (status, unverified(PATH), Some(error.to_string()))
-        }
-        Err(error) => return Err(error.to_string()),
+        ) => match fetch_pages(|path| get_unverified(endpoint, path, &nodes.trust, nodes.timeout)) {
+            Ok(pages) => (pages, Some(error)),
+            Err(cause) => {
+                return Err(QueryError::Unverified {
+                    tls_error: error.into(),
+                    cause: cause.into(),
+                });
+            }
+        },
+        Err(error) => return Err(error.into()),
     };
 
     let is_ours = |status: &NodeStatus| match directory.installation() {
@@ -157,9 +231,14 @@ fn ask(endpoint: &str, nodes: &Endpoints, directory: &ClusterDirectory) -> Resul
         None => !is_from_init(directory) || belongs_to(status, directory),
     };
     let status = serde_json::from_str(&status).ok().filter(is_ours);
-    let status = status.ok_or_else(|| format!("{endpoint} is not a node of this cluster"))?;
+    let status = status.ok_or_else(|| QueryError::OtherCluster {
+        endpoint: endpoint.to_owned(),
+    })?;
     let loaded = loaded.map(|text| serde_json::from_str(&text)).transpose();
-    let loaded = loaded.map_err(|error| format!("{endpoint}: invalid response: {error}"))?;
+    let loaded = loaded.map_err(|cause| QueryError::InvalidResponse {
+        endpoint: endpoint.to_owned(),
+        cause,
+    })?;
     Ok(Response {
         status,
         loaded,
@@ -240,7 +319,7 @@ fn find_newer_revocations(
                 .collect(),
             0,
         ),
-        None => (BTreeSet::new(), count_revocations(&keys, loaded)),
+        None => (BTreeSet::new(), loaded.count_revocations(&keys)),
     };
     if serials.is_empty() && count == 0 {
         return Ok(None);
@@ -252,24 +331,6 @@ fn find_newer_revocations(
             "revokes {missing} client certificate(s) that crl.pem beside the CA lacks: its list can replace that file"
         )
     }))
-}
-
-/// Returns the length of the longest list that can only be from these CAs, because its port trusts no other. A node of
-/// 0.6.0 tells no more than that.
-fn count_revocations(keys: &BTreeSet<String>, loaded: &LoadedCertificates) -> usize {
-    let cas = Vec::from_iter(loaded.certificates.iter().filter(|one| one.is_trusted_ca()));
-    let count = |ca: &&LoadedCertificate| {
-        let setting = ca.setting();
-        let is_ours = cas
-            .iter()
-            .all(|one| one.setting() != setting || keys.contains(&one.key_id));
-        let list = match setting.strip_suffix(".pem") {
-            Some(stem) => format!("{stem}.crl"),
-            None => setting.replace("trusted_ca_file", "client_crl_file"),
-        };
-        loaded.revoked.get(&list).copied().filter(|_| is_ours)
-    };
-    cas.iter().filter_map(count).max().unwrap_or(0)
 }
 
 fn of_kind(loaded: &LoadedCertificates, kind: CertificateKind) -> impl Iterator<Item = &LoadedCertificate> {

@@ -65,7 +65,7 @@ pub enum RequestError {
         /// The reason for the failure.
         cause: HttpError,
     },
-    /// The status code is not 200. Only [`get`] and [`download`] treat that as an error.
+    /// The status code is not 200. Only [`get`], [`get_unverified`] and [`download`] treat that as an error.
     #[error("{endpoint}: HTTP status {code}: {}", body.trim())]
     Status {
         /// The node's admin port.
@@ -199,14 +199,24 @@ pub fn in_keyspace(endpoint: &str, name: &str) -> Result<String, KeyspaceConflic
 
 /// Sends a `GET` request without credentials, and returns the body of a response with status 200.
 pub fn get(endpoint: &str, path: &str, timeout: Duration) -> Result<String, RequestError> {
-    match fetch(endpoint, path, timeout)? {
-        (200, body) => Ok(body),
-        (code, body) => Err(RequestError::Status {
-            endpoint: endpoint.to_owned(),
-            code,
-            body,
-        }),
-    }
+    exchange("GET", endpoint, path, None, None, timeout)?.into_success(endpoint)
+}
+
+/// Like [`get`], but over TLS without verifying the node's certificate. Anyone may have forged the response, so it can
+/// only be a reason not to act. Of `trust`, only the client certificate is used.
+pub fn get_unverified(
+    endpoint: &str,
+    path: &str,
+    trust: &TlsOptions,
+    timeout: Duration,
+) -> Result<String, RequestError> {
+    let mut request = AdminRequest::new("GET", endpoint, path, None, None, timeout)?;
+    request.trust = Some(TlsOptions {
+        insecure_skip_tls_verify: Some(true),
+        insecure_transport: Some(false),
+        ..trust.clone()
+    });
+    request.run()?.into_success(endpoint)
 }
 
 /// Sends a `GET` request without credentials, and returns the status code and the body of any response.
@@ -247,6 +257,18 @@ pub(crate) struct TextResponse {
 }
 
 impl TextResponse {
+    /// Returns the body if the status is 200.
+    fn into_success(self, endpoint: &str) -> Result<String, RequestError> {
+        match self.code {
+            200 => Ok(self.body),
+            code => Err(RequestError::Status {
+                endpoint: endpoint.to_owned(),
+                code,
+                body: self.body,
+            }),
+        }
+    }
+
     async fn read(response: HttpResponse) -> Result<TextResponse, HttpError> {
         Ok(TextResponse {
             code: response.status(),
@@ -306,6 +328,8 @@ struct AdminRequest<'a> {
     node: Endpoint,
     request: Request<String>,
     credentials: Option<&'a AdminCredentials>,
+    /// Replaces the TLS options of this process.
+    trust: Option<TlsOptions>,
     timeout: Duration,
 }
 
@@ -344,6 +368,7 @@ impl<'a> AdminRequest<'a> {
             node,
             request: request.map_err(RequestError::InvalidRequest)?,
             credentials,
+            trust: None,
             timeout,
         })
     }
@@ -372,7 +397,10 @@ impl<'a> AdminRequest<'a> {
 
     /// Sends the request, and retries with TLS if a node on this machine requires it.
     async fn send(&self) -> Result<AdminResponse, RequestError> {
-        let connector = Connector::for_node(&self.node, self.timeout);
+        let mut connector = Connector::for_node(&self.node, self.timeout);
+        if let Some(trust) = &self.trust {
+            connector = connector.with_tls(trust.clone());
+        }
         match self.send_with(&connector).await? {
             // The node has not processed the request, so the retry is safe.
             AdminResponse::Failure(TextResponse { code: 400, body, .. })
@@ -412,7 +440,11 @@ impl<'a> AdminRequest<'a> {
 /// Runs `future` to completion on a temporary runtime.
 fn block_on<T>(future: impl Future<Output = T>) -> Result<T, RequestError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    Ok(runtime.map_err(RequestError::Runtime)?.block_on(future))
+    let runtime = runtime.map_err(RequestError::Runtime)?;
+    let output = runtime.block_on(future);
+    // Dropping the runtime would wait for a DNS lookup that has timed out.
+    runtime.shutdown_background();
+    Ok(output)
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 //! * [`cluster_status`]: the status of the given nodes and of the other members
 //! * [`keyspace_endpoints`]: endpoints for commands that act on one keyspace
 //! * [`admin`]: requests to a node's admin port
-//! * [`unverified`]: a request to a node whose certificate cannot be verified
 //! * [`keyspaces`]: a summary of each keyspace
 //! * [`verdict`]: the verdict over all keyspaces
 //! * [`placement`]: the regions that a keyspace is restricted to
@@ -28,5 +27,4 @@ pub mod placement;
 pub mod reads;
 pub mod region;
 mod report;
-pub mod unverified;
 pub mod verdict;

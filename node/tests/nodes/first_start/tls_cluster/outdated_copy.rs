@@ -82,6 +82,17 @@ fn a_copy_does_not_undo_a_renewal_or_a_revocation() {
 }
 
 #[test]
+fn a_member_that_does_not_respond_is_named() {
+    let shop = Shop::init("--tls --base-port 9275", 3);
+    let _nodes = [0, 1].map(|index| shop.start(index, ""));
+    (0..2).for_each(|index| shop.await_page(index, "/readyz", "the node is ready", |_| true));
+    for command in ["certs client --dir shop --name app", "certs renew --dir shop"] {
+        let output = shop.run(&format!("synod {command} --timeout 20s"));
+        assert!(output.contains("(no verified response from n3)"), "{output}");
+    }
+}
+
+#[test]
 fn a_directory_for_kubernetes_is_compared_at_the_given_endpoints() {
     let shop = Shop::init("--base-port 9320", 1);
     let _node = shop.start(0, "");
