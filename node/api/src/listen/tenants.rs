@@ -38,6 +38,8 @@ pub(super) struct KeyspaceCas {
     /// Warnings to log: one for each file that applies to no keyspace, and one if the local list could not be
     /// written.
     pub(super) warnings: Vec<String>,
+    /// Describes each unusable revocation list that has no CA file beside it. These are among the `warnings` too.
+    pub(super) errors: Vec<String>,
 }
 
 impl KeyspaceCaDirectory {
@@ -84,6 +86,12 @@ impl KeyspaceCaDirectory {
             let (path, lower) = (self.directory.path.join(file), file.to_ascii_lowercase());
             let (name, shown) = (lower.split('.').next().unwrap_or_default(), path.display());
             let (right, is_keyspace) = (format!("{name}.pem"), names.is_none_or(|names| names.contains(name)));
+            if is_list_name(file)
+                && !files.contains_key(&right)
+                && let Err(reason) = read_lists(&path, readable)
+            {
+                found.errors.push(format!("a revocation list is unusable: {reason}"));
+            }
             if *file == right {
                 let read = fs::read(readable).map_err(|error| format!("{shown}: {error}"));
                 let read = self.read_revoked(name, &files).and_then(|revoked| {
@@ -114,6 +122,7 @@ impl KeyspaceCaDirectory {
                 found.warnings.push(remark);
             }
         }
+        found.warnings.extend(found.errors.iter().cloned());
         if names.is_some() {
             found
                 .warnings
@@ -128,15 +137,17 @@ impl KeyspaceCaDirectory {
         let mut revoked = Vec::new();
         for (file, readable) in files {
             if names.iter().any(|name| name.eq_ignore_ascii_case(file)) {
-                let content = fs::read(readable).map_err(|error| error.to_string());
-                let listed =
-                    content.and_then(|content| pem::revocation_lists(&content).map_err(|error| error.to_string()));
-                revoked
-                    .extend(listed.map_err(|error| format!("{}: {error}", self.directory.path.join(file).display()))?);
+                revoked.extend(read_lists(&self.directory.path.join(file), readable)?);
             }
         }
         Ok(revoked)
     }
+}
+
+/// Reads a file of revocation lists at `readable`. An error names it by its configured `path`.
+fn read_lists(path: &Path, readable: &Path) -> Result<Vec<RevocationList>, String> {
+    let content = fs::read(readable).map_err(|error| format!("{}: {error}", path.display()))?;
+    pem::revocation_lists(&content).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 fn missing_ca_message(name: &str, reason: &str) -> String {

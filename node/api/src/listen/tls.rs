@@ -146,6 +146,7 @@ impl TlsFileContents {
             all.add_lists(lists.clone(), &InstalledFor::Keyspace(name.clone()));
         }
         all.add_lists(self.shared.lists.clone(), &InstalledFor::Others);
+        all.distrust(self.shared.unknown_cas());
 
         let tenants = self.keyspaces.by_keyspace.iter();
         let tenants = tenants.filter_map(|(name, ca)| Some((InstalledFor::Keyspace(name.clone()), ca.as_ref().ok()?)));
@@ -227,12 +228,19 @@ struct ServerConfigs {
 }
 
 impl ServerConfigs {
-    /// Describes each keyspace whose files are unusable.
+    /// Describes each keyspace whose files are unusable, and each CA of the port whose revocation list is.
     fn describe_closed(&self) -> impl Iterator<Item = String> {
-        self.keyspaces.iter().filter_map(|(name, config)| {
+        let keyspaces = self.keyspaces.iter().filter_map(|(name, config)| {
             let reason = config.as_ref().err()?;
             Some(format!("all clients of the keyspace {name} are rejected: {reason}"))
-        })
+        });
+        let lists = self.contents.shared.find_unusable_lists(&self.contents.ca).into_iter();
+        keyspaces.chain(lists.map(|list| {
+            format!(
+                "all clients of a CA in trusted_ca_file are rejected: its revocation list, {}, is unusable",
+                list.display()
+            )
+        }))
     }
 
     /// Verifies a connected client as if it connected now. `keyspace` is the one that its port or server name selects.
@@ -503,7 +511,11 @@ impl PortTls {
         let stale = stale.map(|reason| format!("it keeps the previous files, and would fail to restart: {reason}"));
         PortCertificates {
             revoked: own.chain(tenants).collect(),
-            errors: configs.describe_closed().chain(stale).collect(),
+            errors: configs
+                .describe_closed()
+                .chain(contents.keyspaces.errors)
+                .chain(stale)
+                .collect(),
             chain: contents.certificate,
             trusted: contents.ca,
             keyspaces: keyspaces.filter_map(|(name, ca)| Some((name, ca.ok()?))).collect(),
@@ -538,9 +550,9 @@ impl PortTls {
             .clone()
             .filter(|name| configs.borrow().keyspaces.contains_key(name));
         let connection = chain
-            .first()
+            .split_first()
             .zip(expires_at)
-            .map(|(leaf, expires_at)| self.clients.record(tenant, name.clone(), leaf, expires_at, client));
+            .map(|(chain, expires_at)| self.clients.record(tenant, name.clone(), chain, expires_at, client));
         let rejected = async move {
             let _connection = connection;
             let is_revoked = |revoked: &Arc<RevokedNodes>| node.as_ref().is_some_and(|node| revoked.contains(node));
@@ -624,6 +636,9 @@ fn build_configs(
         }
         None => configure(None)?,
     };
+    for list in content.shared.find_unusable_lists(&content.ca) {
+        error!(list = %list.display(), "revocation list is unusable, rejecting the clients of its CA");
+    }
     let keyspaces = content.keyspaces.by_keyspace.iter().map(|(name, file)| {
         let verifier = file.clone().and_then(|file| {
             let cas = TrustedCas::parse(&file).and_then(TrustedCas::require_current);

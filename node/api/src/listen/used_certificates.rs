@@ -12,6 +12,9 @@ use tokio::time::Instant;
 /// A port remembers at most this many clients.
 const MAX_CLIENTS: usize = 1024;
 
+/// A port remembers at most this many CA certificates of one client. rustls accepts no chain with more than six.
+const MAX_INTERMEDIATES: usize = 8;
+
 /// How long a client is remembered without a connection. This covers a daily job.
 const CLIENT_MAX_AGE: Duration = Duration::from_secs(25 * 3600);
 
@@ -39,6 +42,8 @@ pub struct PortCertificates {
 pub struct RecentCertificate {
     /// The certificate.
     pub certificate: Arc<CertificateDer<'static>>,
+    /// The CA certificates that the client has presented with it, in DER.
+    pub intermediates: Arc<[Vec<u8>]>,
     /// The keyspace whose own CA has admitted the client.
     pub tenant: Option<String>,
     /// The source address of the last connection.
@@ -51,10 +56,13 @@ pub struct RecentCertificate {
 #[derive(Clone, Default)]
 pub(super) struct ClientCertificates(Arc<Mutex<Clients>>);
 
+/// A client's tenant, common name, expiry and intermediate CAs. Several processes may share a name, and get a new
+/// certificate, or a new certificate of their intermediate CA, one by one.
+type ClientKey = (Option<String>, String, i64, Arc<[Vec<u8>]>);
+
 #[derive(Default)]
 struct Clients {
-    /// The clients by tenant, common name and expiry. Several processes may share a name, and be renewed one by one.
-    by_name: BTreeMap<(Option<String>, String, i64), Client>,
+    by_name: BTreeMap<ClientKey, Client>,
     /// When the newest of the evicted clients was last seen.
     evicted: Option<Instant>,
 }
@@ -79,12 +87,14 @@ impl ClientCertificates {
         &self,
         tenant: Option<String>,
         name: String,
-        certificate: &CertificateDer<'static>,
+        (certificate, intermediates): (&CertificateDer<'static>, &[CertificateDer<'static>]),
         expires_at: i64,
         address: SocketAddr,
     ) -> Arc<()> {
+        let intermediates = intermediates.iter().take(MAX_INTERMEDIATES);
+        let intermediates = intermediates.map(|ca| ca.to_vec()).collect();
         let mut clients = self.0.lock();
-        let entry = clients.by_name.entry((tenant, name, expires_at));
+        let entry = clients.by_name.entry((tenant, name, expires_at, intermediates));
         let client = entry.or_insert_with(|| Client {
             certificate: Arc::new(certificate.clone()),
             address,
@@ -122,12 +132,15 @@ impl ClientCertificates {
         for key in &replaced {
             clients.remove(key);
         }
-        let recent = clients.iter().map(|((tenant, ..), client)| RecentCertificate {
-            certificate: client.certificate.clone(),
-            tenant: tenant.clone(),
-            address: client.address,
-            idle: (!client.is_connected()).then(|| client.last_seen.elapsed()),
-        });
+        let recent = clients
+            .iter()
+            .map(|((tenant, .., intermediates), client)| RecentCertificate {
+                intermediates: intermediates.clone(),
+                certificate: client.certificate.clone(),
+                tenant: tenant.clone(),
+                address: client.address,
+                idle: (!client.is_connected()).then(|| client.last_seen.elapsed()),
+            });
         recent.collect()
     }
 
@@ -145,7 +158,13 @@ mod tests {
         let (clients, certificate) = (ClientCertificates::default(), CertificateDer::from(Vec::new()));
         for number in 0..=MAX_CLIENTS {
             assert_eq!(clients.evicted_client_age(), None);
-            clients.record(None, number.to_string(), &certificate, 0, ([127, 0, 0, 1], 1).into());
+            clients.record(
+                None,
+                number.to_string(),
+                (&certificate, &[]),
+                0,
+                ([127, 0, 0, 1], 1).into(),
+            );
         }
         assert!(clients.evicted_client_age().is_some());
         assert_eq!(clients.list().len(), MAX_CLIENTS);

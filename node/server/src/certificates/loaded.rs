@@ -30,21 +30,21 @@ impl CertificateSources {
         history = self.restarted_at.map_or(history, |at| at.elapsed().min(history));
         let (mut certificates, mut clients, mut revoked) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
         let mut errors = Vec::new();
-        let mut add = |kind, keyspace: Option<&str>, listed: &[CertificateSummary]| {
+        let mut add = |kind, keyspace: Option<&str>, listed: &[CertificateSummary], intermediates: &[_]| {
             certificates.extend(listed.iter().map(|one| LoadedCertificate {
                 kind,
                 keyspace: keyspace.map(str::to_owned),
                 name: one.name.clone(),
                 fingerprint: one.fingerprint(),
                 key_id: one.key_id(),
-                issuer_key_id: find_issuer(one, &cluster_cas),
+                issuer_key_id: find_issuer(one, intermediates, &cluster_cas),
                 not_before: Some(one.not_before),
                 not_after: one.not_after,
             }));
         };
-        let leaf = |chain: &[u8]| Vec::from_iter(CertificateSummary::from_pem(chain).into_iter().take(1));
-        add(CertificateKind::Node, None, &leaf(&chain));
-        add(CertificateKind::Ca, None, &cluster_cas);
+        let (leaf, intermediates) = split_chain(&chain);
+        add(CertificateKind::Node, None, leaf.as_slice(), &intermediates);
+        add(CertificateKind::Ca, None, &cluster_cas, &[]);
         let kinds = [
             (CertificateKind::ClientTls, CertificateKind::ClientTlsCa),
             (CertificateKind::HttpTls, CertificateKind::HttpTlsCa),
@@ -53,11 +53,12 @@ impl CertificateSources {
             let Some(used) = port.as_ref().map(PortTls::certificates) else {
                 continue;
             };
-            add(kind, None, &leaf(&used.chain));
-            add(ca_kind, None, &CertificateSummary::from_pem(&used.trusted));
+            let (leaf, intermediates) = split_chain(&used.chain);
+            add(kind, None, leaf.as_slice(), &intermediates);
+            add(ca_kind, None, &CertificateSummary::from_pem(&used.trusted), &[]);
             for (keyspace, bundle) in &used.keyspaces {
                 let cas = CertificateSummary::from_pem(bundle);
-                add(CertificateKind::KeyspaceCa, Some(keyspace), &cas);
+                add(CertificateKind::KeyspaceCa, Some(keyspace), &cas, &[]);
             }
             errors.extend(used.errors.iter().map(|error| format!("{}: {error}", kind.name())));
             revoked.extend(used.revoked.iter().map(|(keyspace, count)| match keyspace {
@@ -93,17 +94,37 @@ impl CertificateSources {
     }
 }
 
-fn find_issuer(certificate: &CertificateSummary, cas: &[CertificateSummary]) -> Option<String> {
-    let issuer = cas.iter().find(|ca| certificate.is_issued_by(ca));
-    issuer.map(CertificateSummary::key_id)
+/// Returns the first certificate of a file, and the others.
+fn split_chain(pem: &[u8]) -> (Option<CertificateSummary>, Vec<CertificateSummary>) {
+    let mut chain = CertificateSummary::from_pem(pem).into_iter();
+    (chain.next(), chain.collect())
+}
+
+/// Returns the key ID of the one of `cas` that has issued a certificate, directly or through some of `intermediates`,
+/// which may be in any order.
+fn find_issuer(
+    certificate: &CertificateSummary,
+    intermediates: &[CertificateSummary],
+    cas: &[CertificateSummary],
+) -> Option<String> {
+    let (mut pending, mut unused) = (vec![certificate], Vec::from_iter(intermediates));
+    while let Some(one) = pending.pop() {
+        if let Some(ca) = cas.iter().find(|ca| one.is_issued_by(ca)) {
+            return Some(ca.key_id());
+        }
+        pending.extend(unused.extract_if(.., |ca| one.is_issued_by(ca)));
+    }
+    None
 }
 
 fn describe_clients(used: &PortCertificates, port: CertificateKind, cas: &[CertificateSummary]) -> Vec<RecentClient> {
     let described = used.clients.iter().filter_map(|client| {
         // Nodes report their own certificates.
         let summary = CertificateSummary::from_der(&client.certificate).filter(|one| one.identity.is_none())?;
+        let intermediates = client.intermediates.iter();
+        let intermediates = Vec::from_iter(intermediates.filter_map(|der| CertificateSummary::from_der(der)));
         Some(RecentClient {
-            issuer_key_id: find_issuer(&summary, cas),
+            issuer_key_id: find_issuer(&summary, &intermediates, cas),
             name: summary.name,
             port: port.name().to_owned(),
             keyspace: client.tenant.clone(),

@@ -2,17 +2,19 @@
 
 use super::rotation::{ROTATE, STATUS};
 use super::*;
+use crate::support::certificates::issue_intermediate;
 
 const CLIENT_CA: &str = " --set client_tls.trusted_ca_file=shop/ca/ca.pem";
 
 impl Shop {
     fn connect_as(&self, index: usize, name: &str) {
-        let files = [
-            ("cacert", "ca.pem".to_owned()),
-            ("cert", format!("client-{name}.pem")),
-            ("key", format!("client-{name}.key")),
-        ];
-        let dir = self.dir.path().join("shop/ca");
+        let [certificate, key] = ["pem", "key"].map(|extension| format!("shop/ca/client-{name}.{extension}"));
+        self.connect_with(index, &certificate, &key);
+    }
+
+    fn connect_with(&self, index: usize, certificate: &str, key: &str) {
+        let files = [("cacert", "shop/ca/ca.pem"), ("cert", certificate), ("key", key)];
+        let dir = self.dir.path();
         let [ca, certificate, key] = files.map(|(flag, file)| format!("--{flag}={}", dir.join(file).display()));
         etcdctl_with_retry(
             self.field(index, "client_endpoint"),
@@ -47,6 +49,25 @@ fn an_old_client_is_named_until_it_reconnects_to_any_node() {
     shop.await_output(&without_names, 1, "n1 has seen 1 client certificate(s)");
 
     shop.connect_as(1, "app");
+    shop.await_output(ROTATE, 0, "Step 3 of 3");
+}
+
+#[test]
+fn a_client_of_an_intermediate_ca_under_the_old_ca_is_named() {
+    let shop = Shop::init("--tls --base-port 9215", 1);
+    shop.shell("mkdir team");
+    let [root, team] = ["shop/ca", "team"].map(|name| shop.dir.path().join(name));
+    issue_intermediate(&root, &team, 86_400);
+    issue_old_client(&team, "app", 1);
+    shop.shell("cat team/client-app.pem team/ca.pem >chain.pem");
+    let _node = shop.start(0, CLIENT_CA);
+    shop.await_voters(0, 1);
+    shop.connect_with(0, "chain.pem", "team/client-app.key");
+    shop.reissue_certificates();
+    shop.await_output(ROTATE, 1, "the client \"app\" has a certificate of the old CA");
+
+    shop.run("synod certs client --dir shop --name app --timeout 20s");
+    shop.connect_as(0, "app");
     shop.await_output(ROTATE, 0, "Step 3 of 3");
 }
 
