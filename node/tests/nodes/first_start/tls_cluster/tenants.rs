@@ -246,6 +246,9 @@ fn a_revocation_holds_wherever_its_ca_is_trusted_and_an_unusable_list_is_reporte
     shop.await_output(STATUS, 0, "All members have loaded");
 
     shop.shell("head -c 100 orders/crl.pem >shop/n1/certificates/keyspaces/deleted.crl");
+    shop.await_page(0, "/v1/certificates", "the list is read", |text| {
+        text.contains("deleted.crl")
+    });
     shop.await_output(STATUS, 1, "deleted.crl: line 1");
 }
 
