@@ -19,7 +19,7 @@ impl Driver {
             Event::Misaddressed(from) => {
                 debug!(from = %from.node, "dropped message addressed to another incarnation or cluster")
             }
-            Event::Canvassing => info!("leader timed out, starting pre-vote"),
+            Event::Canvassing => info!("leader is silent, starting pre-vote"),
             Event::Preparing(ballot) => info!(%ballot, "starting election (phase 1)"),
             Event::Leading(ballot) => info!(%ballot, "became leader"),
             Event::Following(ballot) => info!(%ballot, "following leader"),

@@ -92,6 +92,8 @@ impl StatusPublisher {
         let configuration = replica.configuration();
         let role = match status.standing {
             ReplicaRole::Leading => Role::Leader,
+            // E17: a node keeps its leader during a pre-vote that a silent host has caused.
+            ReplicaRole::Canvassing if status.leader.is_some() && status.healthy => Role::Follower,
             ReplicaRole::Canvassing | ReplicaRole::Preparing => Role::Candidate,
             ReplicaRole::Follower if status.leader.is_some() => Role::Follower,
             ReplicaRole::Follower => Role::Starting,
