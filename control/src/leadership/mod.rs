@@ -15,6 +15,7 @@
 //!
 //! The controller repeats its request in every step. The core checks the successor (E11), and backs off (E12).
 
+mod successors;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +23,8 @@ use std::time::Duration;
 
 use paxos::{MAINTENANCE_RELUCTANCE, MemberId};
 use quorum::{Member, NodeId};
+
+pub use self::successors::Successors;
 
 const REMOTE_RELUCTANCE: u32 = 4;
 const DRAINED_RELUCTANCE: u32 = 2 * MAINTENANCE_RELUCTANCE;
@@ -41,16 +44,6 @@ pub fn base_reluctance(configured: u32, region: &str, home: &str) -> u32 {
     } else {
         REMOTE_RELUCTANCE.saturating_add(configured)
     }
-}
-
-/// E9: returns the lowest reluctance that a successor of `leader` can have, whatever its settings and its condition.
-#[must_use]
-pub fn min_successor_reluctance(leader: NodeId, members: &[Member], home: &str) -> u32 {
-    let successors = members
-        .iter()
-        .filter(|member| member.node != leader && member.role.leads());
-    let reluctances = successors.map(|member| base_reluctance(0, &member.region, home));
-    reluctances.min().unwrap_or(0)
 }
 
 /// Returns whether the node with `disk` is removed from the cluster, whose newest known members are `members`.

@@ -129,8 +129,35 @@ fn a_leader_with_a_full_disk_transfers_even_out_of_the_home_region() {
 fn successors_wait_only_for_a_home_region_with_another_possible_leader() {
     let mut members = members();
     for (leader, home, expected) in [(1, "us", 0), (1, "eu", 0), (3, "", 0), (3, "eu", REMOTE_RELUCTANCE)] {
-        assert_eq!(min_successor_reluctance(NodeId(leader), &members, home), expected);
+        assert_eq!(
+            Successors::of(NodeId(leader), &members, home, |_| 0).min_reluctance(),
+            expected
+        );
     }
     members[1].role = Role::Learner;
-    assert_eq!(min_successor_reluctance(NodeId(1), &members, "us"), REMOTE_RELUCTANCE);
+    assert_eq!(
+        Successors::of(NodeId(1), &members, "us", |_| 0).min_reluctance(),
+        REMOTE_RELUCTANCE
+    );
+}
+
+#[test]
+fn successors_do_not_wait_for_the_reluctance_that_all_of_them_have_configured() {
+    let (mut members, configured) = (members(), |node: NodeId| if node.0 < 3 { 0 } else { 6 });
+    assert_eq!(Successors::of(NodeId(1), &members, "", configured).min_reluctance(), 0);
+    members[1].role = Role::Learner;
+    for (home, expected) in [("", 6), ("us", REMOTE_RELUCTANCE + 6)] {
+        let successors = Successors::of(NodeId(1), &members, home, configured);
+        assert_eq!(successors.min_reluctance(), expected);
+        assert_eq!(successors.min_reluctance_after_silence(NodeId(3)), expected);
+    }
+}
+
+#[test]
+fn other_regions_wait_at_most_two_steps_for_the_region_of_a_silent_leader() {
+    for (remote, expected) in [(1, 0), (2, 0), (6, 4)] {
+        let successors = Successors::of(NodeId(1), &members(), "", |node| if node.0 < 3 { 0 } else { remote });
+        assert_eq!(successors.min_reluctance_after_silence(NodeId(3)), expected);
+        assert_eq!(successors.min_reluctance_after_silence(NodeId(2)), 0);
+    }
 }

@@ -19,7 +19,7 @@ pub enum HostProbeStatus {
     NoDirectPath,
     /// See [`HostProbeState::Off`].
     Off,
-    /// The first probe of this leader is not finished.
+    /// No probe of this leader has given a result.
     Pending,
     /// A state that only a newer build knows.
     #[serde(other)]

@@ -190,6 +190,18 @@ impl LogPeers {
         peers.slow_node.send_report(self.log, reluctance, to, transport);
     }
 
+    /// Returns a node's `reluctance` setting, or 0 if it has not reported it lately. `own` is this node's.
+    pub(super) fn configured_reluctance(&self, node: NodeId, own: u32) -> u32 {
+        if node == self.me.node {
+            own
+        } else {
+            self.node_peers
+                .slow_node
+                .peer(node)
+                .map_or(0, |report| report.reluctance)
+        }
+    }
+
     /// Returns whether a node, which may be this one, is marked as slow.
     pub(super) fn is_slow(&self, node: NodeId) -> bool {
         let monitor = &self.node_peers.slow_node;

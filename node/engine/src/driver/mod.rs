@@ -40,7 +40,7 @@ mod vote_status;
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::leadership::min_successor_reluctance;
+use control::leadership::Successors;
 use control::vote_check::VoteChecks;
 use paxos::effect::{Input, Output, Write};
 use paxos::{DiskSpace, Outcome, PeerPath, RejectionReason, Replica, Slot, Time};
@@ -220,10 +220,18 @@ impl Driver {
     fn report_failure_hint(&mut self, now: Time, hint: FailureHint) {
         let (FailureHint::PortClosed(node) | FailureHint::HostSilent(node)) = hint;
         let members = self.replica.configuration().members();
-        let min_reluctance = min_successor_reluctance(node, members, &self.publisher.status.borrow().home);
+        let settings = &self.publisher.settings;
+        let configured = |member| self.peers.configured_reluctance(member, settings.reluctance);
+        let successors = Successors::of(node, members, &self.publisher.status.borrow().home, configured);
         let input = match hint {
-            FailureHint::PortClosed(_) => Input::PortClosed { node, min_reluctance },
-            FailureHint::HostSilent(_) => Input::HostSilent { node, min_reluctance },
+            FailureHint::PortClosed(_) => Input::PortClosed {
+                node,
+                min_reluctance: successors.min_reluctance(),
+            },
+            FailureHint::HostSilent(_) => Input::HostSilent {
+                node,
+                min_reluctance: successors.min_reluctance_after_silence(settings.node),
+            },
         };
         self.replica.handle_input(now, input);
     }

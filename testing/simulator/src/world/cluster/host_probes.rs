@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use control::host_silence::{PROBES, ProbeTiming, Suspension};
-use control::leadership::min_successor_reluctance;
+use control::leadership::Successors;
 use paxos::effect::Input;
 
 use crate::node_index::NodeIndex;
@@ -201,7 +201,9 @@ impl Cluster {
             .line(|| format!("{now:?} {host} is notified that the host of {peer} is silent"));
         if let Some(configuration) = self.known_configuration(host) {
             let node = peer.node();
-            let min_reluctance = min_successor_reluctance(node, configuration.members(), &self.leadership.home);
+            let configured = |node| self.configured_reluctance(NodeIndex::of(node));
+            let successors = Successors::of(node, configuration.members(), &self.leadership.home, configured);
+            let min_reluctance = successors.min_reluctance_after_silence(host.node());
             self.step(host, Input::HostSilent { node, min_reluctance });
         }
     }

@@ -49,6 +49,11 @@ impl LeadershipState {
 }
 
 impl Cluster {
+    /// Returns a node's `reluctance` setting.
+    pub(super) fn configured_reluctance(&self, host: NodeIndex) -> u32 {
+        u32::from(self.plan.tuning.reluctant) * u32::from(host.0)
+    }
+
     fn controls_leadership(&self) -> bool {
         (self.plan.controls_leadership || self.plan.keyspaces > 0) && !self.plan.targets_transitions()
     }
@@ -108,7 +113,7 @@ impl Cluster {
         let view = LeadershipView {
             node: host.node(),
             region: me.map_or("", |member| &member.region),
-            configured_reluctance: u32::from(self.plan.tuning.reluctant) * u32::from(host.0),
+            configured_reluctance: self.configured_reluctance(host),
             condition: *condition,
             leader: status.leader.filter(|_| status.healthy).map(|ballot| ballot.leader),
             home,

@@ -1,6 +1,6 @@
 //! Reports of closed ports (rule E9): true ones after a crash, and false ones together with other faults.
 
-use control::leadership::min_successor_reluctance;
+use control::leadership::Successors;
 use paxos::effect::Input;
 
 use crate::node_index::NodeIndex;
@@ -53,7 +53,9 @@ impl Cluster {
         let home = self.leadership.home.clone();
         if let Some(process) = self.process(host) {
             let replica = &mut process.replica;
-            let min_reluctance = min_successor_reluctance(peer.node(), replica.configuration().members(), &home);
+            // As if the peers' settings were unknown. The hints about silent hosts cover the other case.
+            let min_reluctance =
+                Successors::of(peer.node(), replica.configuration().members(), &home, |_| 0).min_reluctance();
             replica.handle_input(
                 process.clock.read(now),
                 Input::PortClosed {
