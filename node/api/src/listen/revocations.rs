@@ -32,8 +32,6 @@ pub(super) struct Revocations {
     lists: Vec<LoadedList>,
     /// The CAs of the port and of its keyspaces.
     cas: Vec<CertificateDer<'static>>,
-    /// The CAs whose list is unusable. They count as revoked, because any of their certificates may be.
-    distrusted: Vec<CertificateDer<'static>>,
 }
 
 #[derive(Debug)]
@@ -57,10 +55,6 @@ pub(super) struct RevocationCheck {
 impl Revocations {
     pub(super) fn add_cas(&mut self, cas: impl IntoIterator<Item = CertificateDer<'static>>) {
         self.cas.extend(cas);
-    }
-
-    pub(super) fn distrust(&mut self, cas: impl IntoIterator<Item = CertificateDer<'static>>) {
-        self.distrusted.extend(cas);
     }
 
     pub(super) fn add_lists(
@@ -100,16 +94,11 @@ impl Revocations {
 
 impl RevocationCheck {
     pub(super) fn is_empty(&self) -> bool {
-        self.revocations.distrusted.is_empty() && self.revocations.lists.iter().all(|one| one.list.revoked.is_empty())
+        self.revocations.lists.iter().all(|one| one.list.revoked.is_empty())
     }
 
-    /// Returns whether a list revokes the certificate, or it is that of a distrusted CA. `intermediates` are the CAs
-    /// that its client has presented.
+    /// Returns whether a list revokes the certificate. `intermediates` are the CAs that its client has presented.
     pub(super) fn is_revoked(&self, certificate: &X509Certificate<'_>, intermediates: &[CertificateDer<'_>]) -> bool {
-        let mut distrusted = self.revocations.distrusted.iter().flat_map(parse_certificate);
-        if distrusted.any(|ca| ca.public_key().raw == certificate.public_key().raw) {
-            return true;
-        }
         self.revocations.lists.iter().any(|one| {
             one.list.revoked.contains_key(certificate.raw_serial())
                 && one.list.has_issuer(certificate.issuer())

@@ -3,9 +3,10 @@
 //!
 //! An unusable file is reported by the port or keyspace that it was installed for. Here its last usable content stays
 //! in effect, so that a failed copy neither readmits a client nor rejects the clients of others. If a keyspace's list
-//! has had no usable content since the start, no keyspace and no port trusts its CAs.
+//! has had no usable content since the start, no keyspace trusts its CAs. The ports still do, because one tenant's file
+//! must not lock out the administrators.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -42,19 +43,6 @@ pub(super) struct SharedRevocations {
 }
 
 impl SharedRevocations {
-    /// Returns the CAs whose revocations are unknown.
-    pub(super) fn unknown_cas(&self) -> impl Iterator<Item = CertificateDer<'static>> {
-        self.unknown.iter().map(|(_, ca)| ca.clone())
-    }
-
-    /// Returns the unusable lists of the CAs in a file.
-    pub(super) fn find_unusable_lists(&self, ca_file: &[u8]) -> BTreeSet<&Path> {
-        let cas = TrustFile::parse(ca_file).unwrap_or_default().certificates;
-        let unknown = self.unknown.iter();
-        let unknown = unknown.filter(|(_, unknown)| cas.iter().any(|ca| have_same_key(ca, unknown)));
-        unknown.map(|(list, _)| list.as_path()).collect()
-    }
-
     /// Removes the CAs whose revocations are unknown. Fails with the reason if no other one remains.
     pub(super) fn exclude_unknown(&self, mut cas: TrustedCas) -> Result<TrustedCas, String> {
         for (list, unknown) in &self.unknown {

@@ -146,7 +146,6 @@ impl TlsFileContents {
             all.add_lists(lists.clone(), &InstalledFor::Keyspace(name.clone()));
         }
         all.add_lists(self.shared.lists.clone(), &InstalledFor::Others);
-        all.distrust(self.shared.unknown_cas());
 
         let tenants = self.keyspaces.by_keyspace.iter();
         let tenants = tenants.filter_map(|(name, ca)| Some((InstalledFor::Keyspace(name.clone()), ca.as_ref().ok()?)));
@@ -228,19 +227,12 @@ struct ServerConfigs {
 }
 
 impl ServerConfigs {
-    /// Describes each keyspace whose files are unusable, and each CA of the port whose revocation list is.
+    /// Describes each keyspace whose files are unusable.
     fn describe_closed(&self) -> impl Iterator<Item = String> {
-        let keyspaces = self.keyspaces.iter().filter_map(|(name, config)| {
+        self.keyspaces.iter().filter_map(|(name, config)| {
             let reason = config.as_ref().err()?;
             Some(format!("all clients of the keyspace {name} are rejected: {reason}"))
-        });
-        let lists = self.contents.shared.find_unusable_lists(&self.contents.ca).into_iter();
-        keyspaces.chain(lists.map(|list| {
-            format!(
-                "all clients of a CA in trusted_ca_file are rejected: its revocation list, {}, is unusable",
-                list.display()
-            )
-        }))
+        })
     }
 
     /// Verifies a connected client as if it connected now. `keyspace` is the one that its port or server name selects.
@@ -636,9 +628,6 @@ fn build_configs(
         }
         None => configure(None)?,
     };
-    for list in content.shared.find_unusable_lists(&content.ca) {
-        error!(list = %list.display(), "revocation list is unusable, rejecting the clients of its CA");
-    }
     let keyspaces = content.keyspaces.by_keyspace.iter().map(|(name, file)| {
         let verifier = file.clone().and_then(|file| {
             let cas = TrustedCas::parse(&file).and_then(TrustedCas::require_current);

@@ -223,7 +223,7 @@ fn a_revocation_holds_wherever_its_ca_is_trusted_and_an_unusable_list_is_reporte
     shop.await_output(STATUS, 1, "orders.crl: it holds no revocation list");
     assert!(!shop.put_into("copy", "orders/client-leaked"));
 
-    // After a restart, the revocations are unknown. The copy and the port then trust only the other CA.
+    // After a restart, the revocations are unknown. The copy then trusts only the CA that `orders` does not have.
     drop(node);
     shop.shell("cp orders/ca.pem shop/n1/certificates/keyspaces/orders.pem");
     shop.run("synod certs client --dir shop --name other --offline");
@@ -231,12 +231,7 @@ fn a_revocation_holds_wherever_its_ca_is_trusted_and_an_unusable_list_is_reporte
     until("the client of the other CA is accepted", || {
         shop.put_into("copy", "shop/ca/client-other").then_some(())
     });
-    assert_eq!([accepts("app"), accepts("leaked")], [[false; 2]; 2]);
-    shop.await_output(
-        STATUS,
-        1,
-        "http_tls: all clients of a CA in trusted_ca_file are rejected",
-    );
+    assert!(!shop.put_into("copy", "orders/client-leaked"));
 
     shop.shell(install);
     until("the client is accepted again", || {
