@@ -32,7 +32,7 @@ pub enum HostProbeState {
     Suspended,
     /// The leader is heard, but the probes are not answered: a firewall drops or rejects them.
     Blocked,
-    /// The answers come too early to be the host's: a proxy or a firewall sends them.
+    /// The probes are accepted, or reset too early: a proxy, a firewall or another listener answers them.
     Intercepted,
     /// The leader is heard, but there is no direct connection to it.
     NoDirectPath,

@@ -16,8 +16,10 @@ use crate::port_probe::socket_addresses;
 /// What is known about a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ProbeResult {
-    /// The connect was reset or accepted.
+    /// The connect was reset.
     Answered,
+    /// Something listens, which is probably a proxy. A listener with a full backlog would drop later probes.
+    Accepted,
     /// Nothing has arrived so far, or an ICMP error. Linux limits their rate, so they are no reliable sign of life.
     Unanswered,
     /// This node could not send the probe, for example because it has no free file descriptor.
@@ -50,7 +52,7 @@ impl Probe {
             Probe::Finished(result) => return *result,
             Probe::Pending(socket) => match socket.take_error() {
                 Ok(Some(error)) => classify(socket, &error),
-                Ok(None) if socket.peer_addr().is_ok() => ProbeResult::Answered,
+                Ok(None) if socket.peer_addr().is_ok() => ProbeResult::Accepted,
                 Ok(None) => return ProbeResult::Unanswered,
                 Err(_) => ProbeResult::NotSent,
             },
@@ -68,7 +70,7 @@ fn open(local: SocketAddr) -> io::Result<Socket> {
     if local.is_ipv6() {
         nix::sys::socket::setsockopt(&socket, nix::sys::socket::sockopt::Ipv6RecvErr, &true)?;
     }
-    // An explicit bind would reserve the source port for all destinations.
+    // Without a bind, the source port can be shared with connections to other destinations.
     if !local.ip().is_unspecified() {
         socket.bind(&local.into())?;
     }
@@ -107,21 +109,22 @@ mod tests {
 
     const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-    fn is_answered(peer: SocketAddr) -> bool {
+    fn response(peer: SocketAddr) -> Option<ProbeResult> {
         let mut probe = Probe::send(LOOPBACK, peer);
-        (0..1000).any(|_| {
+        (0..1000).find_map(|_| {
             std::thread::sleep(Duration::from_millis(5));
-            probe.result() == ProbeResult::Answered
+            Some(probe.result()).filter(|result| *result != ProbeResult::Unanswered)
         })
     }
 
     #[test]
-    fn a_host_answers_whether_or_not_the_port_has_a_listener() -> io::Result<()> {
+    fn a_reset_is_told_from_a_listener() -> io::Result<()> {
         let listener = TcpListener::bind((LOOPBACK, 0))?;
-        assert!(is_answered(listener.local_addr()?));
+        assert_eq!(response(listener.local_addr()?), Some(ProbeResult::Accepted));
 
         let not_listening = open((LOOPBACK, 0).into())?;
-        assert!(not_listening.local_addr()?.as_socket().is_some_and(is_answered));
+        let address = not_listening.local_addr()?.as_socket();
+        assert_eq!(address.and_then(response), Some(ProbeResult::Answered));
         Ok(())
     }
 

@@ -32,7 +32,7 @@ const PATH_TEST_INTERVAL: Duration = Duration::from_secs(5);
 const PATH_TEST_STEP: Duration = Duration::from_millis(100);
 /// The number of steps after which a test's probe is unanswered. The kernel repeats a lost probe after a second.
 const PATH_TEST_STEPS: u32 = 25;
-/// On a path with a shorter round trip, the host's answers cannot be told from those of a proxy.
+/// On a path with a shorter round trip, the host's resets cannot be told from those of a firewall.
 const MIN_DISTANT_ROUND_TRIP: Duration = Duration::from_millis(4);
 /// The number of times that a silent host is probed again, to find out whether its outage is short.
 const OUTAGE_PROBES: u32 = 10;
@@ -74,9 +74,9 @@ enum PathTest {
         address: SocketAddr,
         /// The connection's round trip at the time of the test.
         round_trip: Duration,
-        /// Whether the answer came too early to be the host's.
-        is_intercepted: bool,
     },
+    /// The probe was accepted, or reset too early for the answer to be the host's.
+    Intercepted,
     Blocked,
     NoDirectPath,
     /// This node could not send the probe, which says nothing about the path.
@@ -99,13 +99,13 @@ impl PathTest {
             match probe.result() {
                 ProbeResult::Unanswered => {}
                 ProbeResult::NotSent => return PathTest::NotSent,
-                ProbeResult::Answered => {
-                    return PathTest::Answered {
-                        address,
-                        round_trip,
-                        is_intercepted: min_round_trip >= MIN_DISTANT_ROUND_TRIP && sent.elapsed() < min_round_trip / 2,
-                    };
+                ProbeResult::Accepted => return PathTest::Intercepted,
+                ProbeResult::Answered
+                    if min_round_trip >= MIN_DISTANT_ROUND_TRIP && sent.elapsed() < min_round_trip / 2 =>
+                {
+                    return PathTest::Intercepted;
                 }
+                ProbeResult::Answered => return PathTest::Answered { address, round_trip },
             }
         }
         PathTest::Blocked
@@ -169,7 +169,7 @@ impl<'a> HostMonitor<'a> {
             PathTest::NotSent => return None,
             PathTest::Blocked => HostProbeState::Blocked,
             PathTest::NoDirectPath => HostProbeState::NoDirectPath,
-            PathTest::Answered { is_intercepted, .. } if is_intercepted => HostProbeState::Intercepted,
+            PathTest::Intercepted => HostProbeState::Intercepted,
             PathTest::Answered { .. } if self.shared.host_suspension.is_active() => HostProbeState::Suspended,
             PathTest::Answered { .. } => HostProbeState::Armed,
         })
@@ -253,10 +253,7 @@ impl<'a> HostMonitor<'a> {
 
     /// Returns the address at which the host has answered and its round trip, unless the link's path has changed.
     fn tested_path(self) -> Option<(SocketAddr, Duration)> {
-        let PathTest::Answered {
-            address, round_trip, ..
-        } = (*self.link.host.path.lock())?
-        else {
+        let PathTest::Answered { address, round_trip } = (*self.link.host.path.lock())? else {
             return None;
         };
         match self.link.round_trip() {
@@ -359,7 +356,6 @@ mod tests {
         let answered = PathTest::Answered {
             address: PEER,
             round_trip: Duration::ZERO,
-            is_intercepted: false,
         };
         let after_one = PathTest::Blocked.conclusion(Some(answered));
         assert_eq!(after_one, None);
