@@ -10,9 +10,10 @@
 //! | for a short time after that | A response shows that the outage was short. |
 
 mod connect;
+mod path_test;
 
 use std::{
-    net::{IpAddr, SocketAddr},
+    net::SocketAddr,
     sync::atomic::{AtomicU64, Ordering},
     time::{Duration, Instant},
 };
@@ -25,15 +26,12 @@ use tracing::{info, warn};
 
 use super::{FailureHint, handle::SharedState, link::PeerLink};
 use connect::{Probe, ProbeResult};
+use path_test::PathTest;
 
 /// The time between two tests of the path to a watched peer.
 const PATH_TEST_INTERVAL: Duration = Duration::from_secs(5);
-/// How often a test checks its probe, and how soon a test without a result is repeated.
-const PATH_TEST_STEP: Duration = Duration::from_millis(100);
-/// The number of steps after which a test's probe is unanswered. The kernel repeats a lost probe after a second.
-const PATH_TEST_STEPS: u32 = 25;
-/// On a path with a shorter round trip, the host's resets cannot be told from those of a firewall.
-const MIN_DISTANT_ROUND_TRIP: Duration = Duration::from_millis(4);
+/// How soon a test without a result is repeated.
+const PATH_TEST_RETRY: Duration = Duration::from_millis(100);
 /// The number of times that a silent host is probed again, to find out whether its outage is short.
 const OUTAGE_PROBES: u32 = 10;
 
@@ -65,59 +63,6 @@ impl HostRecord {
 
     fn received_at(&self) -> Instant {
         self.created + Duration::from_micros(self.received_at.load(Ordering::Relaxed))
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum PathTest {
-    Answered {
-        address: SocketAddr,
-        /// The connection's round trip at the time of the test.
-        round_trip: Duration,
-    },
-    /// The probe was accepted, or reset too early for the answer to be the host's.
-    Intercepted,
-    Blocked,
-    NoDirectPath,
-    /// This node could not send the probe, which says nothing about the path.
-    NotSent,
-}
-
-impl PathTest {
-    /// Probes `address` from `local`. The round trips are those of the connection to the peer.
-    async fn run(local: IpAddr, address: SocketAddr, min_round_trip: Duration, round_trip: Duration) -> PathTest {
-        let sent = Instant::now();
-        let mut probe = Probe::send(local, address);
-        // An answer within the first wait is not the host's, unless the peer is near or this task wakes up late.
-        let waits = [min_round_trip / 4]
-            .into_iter()
-            .chain((0..PATH_TEST_STEPS).map(|_| PATH_TEST_STEP));
-        for wait in waits {
-            if probe.result() == ProbeResult::Unanswered {
-                sleep(wait).await;
-            }
-            match probe.result() {
-                ProbeResult::Unanswered => {}
-                ProbeResult::NotSent => return PathTest::NotSent,
-                ProbeResult::Accepted => return PathTest::Intercepted,
-                ProbeResult::Answered
-                    if min_round_trip >= MIN_DISTANT_ROUND_TRIP && sent.elapsed() < min_round_trip / 2 =>
-                {
-                    return PathTest::Intercepted;
-                }
-                ProbeResult::Answered => return PathTest::Answered { address, round_trip },
-            }
-        }
-        PathTest::Blocked
-    }
-
-    /// Returns what is known about the path after this test. If a working path loses one probe, the cause may be packet
-    /// loss, an outage or a failed link, so only a second test shows that it is blocked.
-    fn conclusion(self, previous: Option<PathTest>) -> Option<PathTest> {
-        match (previous, self) {
-            (Some(PathTest::Answered { .. }), PathTest::Blocked) => None,
-            _ => Some(self),
-        }
     }
 }
 
@@ -208,7 +153,7 @@ impl<'a> HostMonitor<'a> {
     async fn test_path_periodically(self, heartbeat_interval: Duration) {
         loop {
             let result = self.test_path().await;
-            let mut interval = PATH_TEST_STEP;
+            let mut interval = PATH_TEST_RETRY;
             // A failed test says nothing about the path if the peer itself has failed.
             let is_heard = self.link.host.received_at().elapsed() < heartbeat_interval * 2;
             if is_heard || matches!(result, PathTest::Answered { .. }) {
@@ -333,33 +278,5 @@ impl<'a> HostMonitor<'a> {
                 return self.update_gauge();
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::Ipv4Addr;
-
-    use super::*;
-
-    const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
-
-    #[tokio::test]
-    async fn a_local_error_is_not_taken_for_a_blocked_path() {
-        let not_local = Ipv4Addr::new(192, 0, 2, 1).into();
-        let result = PathTest::run(not_local, PEER, Duration::ZERO, Duration::ZERO).await;
-        assert_eq!(result, PathTest::NotSent);
-    }
-
-    #[test]
-    fn a_working_path_is_disarmed_by_one_unanswered_test_and_blocked_after_two() {
-        let answered = PathTest::Answered {
-            address: PEER,
-            round_trip: Duration::ZERO,
-        };
-        let after_one = PathTest::Blocked.conclusion(Some(answered));
-        assert_eq!(after_one, None);
-        assert_eq!(PathTest::Blocked.conclusion(after_one), Some(PathTest::Blocked));
-        assert_eq!(answered.conclusion(after_one), Some(answered));
     }
 }

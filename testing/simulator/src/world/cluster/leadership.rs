@@ -95,6 +95,7 @@ impl Cluster {
         let (Some(boot), Some(status), false) = (node.boot(), self.replica_status(host), node.paused) else {
             return Ok(());
         };
+        let configured_reluctance = self.configured_reluctance(host);
         let LeadershipState {
             home,
             processes,
@@ -113,7 +114,7 @@ impl Cluster {
         let view = LeadershipView {
             node: host.node(),
             region: me.map_or("", |member| &member.region),
-            configured_reluctance: self.configured_reluctance(host),
+            configured_reluctance,
             condition: *condition,
             leader: status.leader.filter(|_| status.healthy).map(|ballot| ballot.leader),
             home,

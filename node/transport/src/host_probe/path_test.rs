@@ -1,0 +1,102 @@
+//! Tests whether the path to a peer carries probes, and whether the peer's own host answers them.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::{Duration, Instant},
+};
+
+use tokio::time::sleep;
+
+use super::connect::{Probe, ProbeResult};
+
+/// How often a test checks its probe.
+const STEP: Duration = Duration::from_millis(100);
+/// The number of steps after which a test's probe is unanswered. The kernel repeats a lost probe after a second.
+const STEPS: u32 = 25;
+/// On a path with a shorter round trip, the host's resets cannot be told from those of a firewall.
+const MIN_DISTANT_ROUND_TRIP: Duration = Duration::from_millis(4);
+
+/// The result of a test.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PathTest {
+    Answered {
+        address: SocketAddr,
+        /// The connection's round trip at the time of the test.
+        round_trip: Duration,
+    },
+    /// The probe was accepted, or reset too early for the answer to be the host's.
+    Intercepted,
+    Blocked,
+    NoDirectPath,
+    /// This node could not send the probe, which says nothing about the path.
+    NotSent,
+}
+
+impl PathTest {
+    /// Probes `address` from `local`. The round trips are those of the connection to the peer.
+    pub(super) async fn run(
+        local: IpAddr,
+        address: SocketAddr,
+        min_round_trip: Duration,
+        round_trip: Duration,
+    ) -> PathTest {
+        let sent = Instant::now();
+        let mut probe = Probe::send(local, address);
+        // An answer within the first wait is not the host's, unless the peer is near or this task wakes up late.
+        let waits = [min_round_trip / 4].into_iter().chain((0..STEPS).map(|_| STEP));
+        for wait in waits {
+            if probe.result() == ProbeResult::Unanswered {
+                sleep(wait).await;
+            }
+            match probe.result() {
+                ProbeResult::Unanswered => {}
+                ProbeResult::NotSent => return PathTest::NotSent,
+                ProbeResult::Accepted => return PathTest::Intercepted,
+                ProbeResult::Answered
+                    if min_round_trip >= MIN_DISTANT_ROUND_TRIP && sent.elapsed() < min_round_trip / 2 =>
+                {
+                    return PathTest::Intercepted;
+                }
+                ProbeResult::Answered => return PathTest::Answered { address, round_trip },
+            }
+        }
+        PathTest::Blocked
+    }
+
+    /// Returns what is known about the path after this test. If a working path loses one probe, the cause may be packet
+    /// loss, an outage or a failed link, so only a second test shows that it is blocked.
+    pub(super) fn conclusion(self, previous: Option<PathTest>) -> Option<PathTest> {
+        match (previous, self) {
+            (Some(PathTest::Answered { .. }), PathTest::Blocked) => None,
+            _ => Some(self),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
+
+    #[tokio::test]
+    async fn a_local_error_is_not_taken_for_a_blocked_path() {
+        let not_local = Ipv4Addr::new(192, 0, 2, 1).into();
+        let result = PathTest::run(not_local, PEER, Duration::ZERO, Duration::ZERO).await;
+        assert_eq!(result, PathTest::NotSent);
+    }
+
+    #[test]
+    fn a_working_path_is_disarmed_by_one_unanswered_test_and_blocked_after_two() {
+        let answered = PathTest::Answered {
+            address: PEER,
+            round_trip: Duration::ZERO,
+        };
+        let after_one = PathTest::Blocked.conclusion(Some(answered));
+        assert_eq!(after_one, None);
+        assert_eq!(PathTest::Blocked.conclusion(after_one), Some(PathTest::Blocked));
+        assert_eq!(answered.conclusion(after_one), Some(answered));
+    }
+}
