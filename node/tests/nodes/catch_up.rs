@@ -113,7 +113,11 @@ async fn a_restarted_node_trims_only_what_exceeds_the_limit() {
     let mut cluster = Cluster::prepare_with(2, "majority", &[2], "[limits]\nmax_log_bytes = \"32MiB\"");
     cluster.members[0].start(true);
     fill(&cluster, cluster.leader().await, 30).await;
-    let before = cluster.members[0].status().await.expect("the node answers");
+    // The status is published periodically, and a fast machine finishes all 480 puts in between.
+    let before = eventually!(cluster, "the status includes all puts", {
+        let status = cluster.members[0].status().await;
+        status.filter(|status| status.revision > 480 && status.applied == status.digest_slot)
+    });
     assert_eq!(before.trimmed, 0);
     cluster.members[0].stop();
     cluster.members[0].start(false);
