@@ -18,9 +18,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use base::clock::Clock;
 use control::host_silence::{HostProbeState, PROBES, ProbeTiming, Suspension};
 use parking_lot::Mutex;
-use paxos::Time;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -69,26 +69,27 @@ impl HostRecord {
 /// The suspension of this node's reports, which the monitors of all peers share.
 #[derive(Debug)]
 pub(super) struct SharedSuspension {
-    created: Instant,
+    clock: Clock,
     suspension: Mutex<Suspension>,
 }
 
 impl Default for SharedSuspension {
     fn default() -> SharedSuspension {
         SharedSuspension {
-            created: Instant::now(),
+            clock: Clock::start(),
             suspension: Mutex::default(),
         }
     }
 }
 
 impl SharedSuspension {
-    fn now(&self) -> Time {
-        Time::ZERO + self.created.elapsed()
+    fn is_active(&self) -> bool {
+        self.suspension.lock().is_active(self.clock.now())
     }
 
-    fn is_active(&self) -> bool {
-        self.suspension.lock().is_active(self.now())
+    /// Starts or renews the suspension, and returns its length.
+    fn on_short_outage(&self, timing: &ProbeTiming) -> Duration {
+        self.suspension.lock().on_short_outage(self.clock.now(), timing)
     }
 }
 
@@ -267,7 +268,7 @@ impl<'a> HostMonitor<'a> {
                 || probes.iter_mut().any(|probe| probe.result() == ProbeResult::Answered)
             {
                 let was_active = suspension.is_active();
-                let duration = suspension.suspension.lock().on_short_outage(suspension.now(), timing);
+                let duration = suspension.on_short_outage(timing);
                 if !was_active {
                     warn!(
                         peer = peer.0,
