@@ -109,8 +109,12 @@ async fn a_purge_frees_the_disk_of_a_node_that_cannot_apply_it() {
     put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
     let is_erased = async || (!keyspaces.join("1").exists()).then_some(());
     cluster.until("the directory is erased", is_erased).await;
+    let is_logged = async || {
+        let log = cluster.members[2].read_log();
+        log.contains("keyspace that is purged").then_some(())
+    };
+    cluster.until("the erasure is logged", is_logged).await;
     assert!(keyspaces.join("2").exists());
-    assert!(cluster.members[2].read_log().contains("keyspace that is purged"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
