@@ -103,6 +103,8 @@ async fn a_purge_frees_the_disk_of_a_node_that_cannot_apply_it() {
     };
     cluster.until("the node has the restored data", has_data).await;
     fill_disk(&cluster, &mut disk).await;
+    // The node may still delete files of the restore. Its disk must stay full, or it would apply the purge.
+    leave_free(&mut disk, FREE_BYTES - (20 << 20));
 
     run_until(&cluster, &["keyspace", "delete", "orders"], "is deleted;").await;
     run_until(&cluster, &["keyspace", "purge", "orders"], "is purged").await;
