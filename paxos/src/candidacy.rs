@@ -206,7 +206,7 @@ impl Replica {
         }
 
         // L7: the promise has no votes for the decided slots, so this node must fetch their values.
-        self.cx.log.raise_known(decided);
+        self.on_election_response(from, decided);
         if matches!(self.role, Role::Candidate(_)) {
             self.election.reset_campaign_timeout(&self.cx);
             self.advance_candidacy();

@@ -2,9 +2,11 @@
 //!
 //! A node prefers a peer that has supplied slots which another peer lacked, and then the nearest peer. A leader
 //! that was just replaced is asked last. The current leader counts as a peer even if no known configuration
-//! contains it. Log entries are cheaper than a snapshot, so the node requests a snapshot only when all responses are
+//! contains it. During an election, peers that have reported the missing slots come first, because others may have
+//! failed with the leader. Log entries are cheaper than a snapshot, so the node requests a snapshot only when all responses are
 //! `Trimmed` and the other peers have ignored two requests.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -55,6 +57,8 @@ pub(crate) struct CatchUp {
     since: Slot,
     /// A node that knows of later slots. It may be a member that this node does not know yet.
     ahead_peer: Option<MemberId>,
+    /// The peers whose responses to this node's pre-vote or `Prepare` reported a longer chosen prefix, with that prefix.
+    responders: BTreeMap<MemberId, Slot>,
     /// How many times the size of a request is currently halved. On a slow link, a large response arrives too late and
     /// delays the next one.
     halvings: u32,
@@ -173,15 +177,33 @@ impl Replica {
         self.fetch();
     }
 
-    /// E9, E17: asks another peer now if the outstanding request went to the lost leader. After a hint, it would time
-    /// out long after the campaign has begun, and a candidate cannot lead without the slots (L7).
-    pub(crate) fn abandon_fetch_from_lost_leader(&mut self) {
-        if let Some(asked) = self.catch_up.asked
-            && self.election.is_lost_leader(&self.cx, asked.node)
-            && !mutated(Mutant::LostLeaderAwaited)
-        {
-            self.catch_up.restart_catch_up(self.cx.now);
+    /// E17: records the chosen prefix in a response to this node's pre-vote or `Prepare`. A candidate cannot lead without
+    /// those slots (L7), so it does not wait for a peer that may have failed.
+    pub(crate) fn on_election_response(&mut self, from: MemberId, chosen: Slot) {
+        self.cx.log.raise_known(chosen);
+        if chosen <= self.cx.log.chosen() || !self.seeks_leadership() || mutated(Mutant::LostLeaderAwaited) {
+            return;
         }
+
+        self.catch_up.responders.insert(from, chosen);
+        let awaits_other_peer = self
+            .catch_up
+            .asked
+            .is_some_and(|asked| !self.has_reported_next_slot(asked));
+        if awaits_other_peer && !self.catch_up.tried.contains(&from) {
+            self.catch_up.asked = None;
+            self.catch_up.due = Some(self.cx.now);
+        }
+    }
+
+    fn seeks_leadership(&self) -> bool {
+        matches!(self.role, Role::PreCandidate(_) | Role::Candidate(_))
+    }
+
+    /// Returns whether this node seeks leadership, and `peer` has responded that the next missing slot is chosen.
+    fn has_reported_next_slot(&self, peer: MemberId) -> bool {
+        let reported = self.catch_up.responders.get(&peer);
+        self.seeks_leadership() && reported.is_some_and(|chosen| *chosen > self.cx.log.chosen())
     }
 
     /// N5: postpones fetching, because the missing slots arrive by themselves as long as the chosen prefix grows.
@@ -220,7 +242,13 @@ impl Replica {
         let preferred = self.catch_up.preferred_peer;
         peers.sort_by_key(|peer| {
             let is_lost = self.election.is_lost_leader(&self.cx, peer.node) || is_replaced(*peer, &sources);
-            (Some(*peer) != preferred, is_lost, self.cx.round_trip(peer.node))
+            let is_unconfirmed = !self.has_reported_next_slot(*peer);
+            (
+                is_unconfirmed,
+                Some(*peer) != preferred,
+                is_lost,
+                self.cx.round_trip(peer.node),
+            )
         });
 
         let untried = |tried: &[MemberId]| peers.iter().copied().find(|peer| !tried.contains(peer));

@@ -506,6 +506,6 @@ mutants! {
     SilentHostMutesPorts = "silent-host-mutes-ports", "E17";
     /// A node that is not fit to lead acts on the report of a silent host.
     UnfitNodeTakesHint = "unfit-node-takes-hint", "E17";
-    /// A node that campaigns after a hint still waits for the slots that it has requested from the lost leader.
+    /// A candidate requests missing slots from the nearest peer, even if only others have responded to it.
     LostLeaderAwaited = "lost-leader-awaited", "E17";
 }

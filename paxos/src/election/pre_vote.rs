@@ -241,7 +241,7 @@ impl Replica {
         self.on_watermarks(others);
         // The peer may know of more chosen slots. Those slots may contain a newer configuration, which may be the only
         // one that can still elect a leader if too many members of the previous one are gone (R6).
-        self.cx.log.raise_known(chosen);
+        self.on_election_response(from, chosen);
 
         if let Role::PreCandidate(pre_vote) = &mut self.role
             && attempt == pre_vote.attempt
@@ -265,12 +265,8 @@ impl Replica {
             && self.watermarks.is_trusted(&self.cx)
             && self.election.failover.awaits_heartbeat_until(&self.cx).is_none()
         {
-            let is_hinted = self.election.failover.is_hinted();
             self.on_leader_timeout();
             self.campaign(None);
-            if is_hinted {
-                self.abandon_fetch_from_lost_leader();
-            }
         }
     }
 }

@@ -255,6 +255,19 @@ fn an_unfit_node_keeps_its_leader() {
 }
 
 #[test]
+fn a_candidate_fetches_from_a_distant_responder_before_a_near_node_that_is_down() {
+    check("5 majority", Mutant::LostLeaderAwaited, |cluster| {
+        let paths = "measure 3 1 70ms; measure 3 2 70ms; measure 3 4 2ms; measure 3 5 200ms";
+        play(
+            cluster,
+            &format!("{paths}; cut 1->3; cut 1->4; propose 1 x; deliver; run 100ms 1 1000"),
+        );
+        let (successor, millis) = fail_over(cluster, &[(0, "crash 2; host-silent 3 1")]);
+        successor == 3 && millis <= 250
+    });
+}
+
+#[test]
 fn a_candidate_does_not_wait_for_slots_from_the_lost_leader() {
     for hint in ["host-silent 2 1", "port-closed 2 1"] {
         check("3 majority", Mutant::LostLeaderAwaited, |cluster| {

@@ -174,7 +174,7 @@ reliable.",
         CatalogueEntry {
             name: "lost-leader-awaited",
             title: "A candidate that waits for the lost leader",
-            change: "A node that campaigns after a hint still waits for slots from the lost leader.",
+            change: "A candidate requests missing slots from the nearest peer, even if only others have responded.",
             outcome: LIVENESS_ONLY,
             expected: Survives(&[]),
         },
