@@ -272,11 +272,14 @@ impl Failover {
             return Some(Duration::ZERO);
         }
 
-        let reluctance_delay = match self.hint {
+        Some(self.reluctance_delay(cx) + cx.distance_delay(ballot.leader) + cx.position_delay(ballot.leader))
+    }
+
+    fn reluctance_delay(&self, cx: &Context) -> Duration {
+        match self.hint {
             Some(_) => cx.options.election_timeout / 20 * cx.wait_steps().saturating_sub(self.min_reluctance),
             None => cx.options.election_timeout / 10 * cx.wait_steps(),
-        };
-        Some(reluctance_delay + cx.distance_delay(ballot.leader) + cx.position_delay(ballot.leader))
+        }
     }
 
     /// Returns when the first attempt is due. Without a hint, the wait includes one more heartbeat interval, so that
@@ -288,12 +291,16 @@ impl Failover {
             return heard + cx.effective_timeout() + cx.options.heartbeat_interval + rank;
         };
 
-        // The probes of a host have taken a round trip, so a distant node has already waited longer.
-        let waited = match (hint, self.followed) {
-            (FailureHint::HostSilent, Some((ballot, _))) => cx.distance_delay(ballot.leader),
-            _ => Duration::ZERO,
+        // The probes of a host have taken a round trip, so a distant node has already waited that much longer than the
+        // leader's neighbours. Its position still counts, because its own neighbours have waited as long.
+        let remaining = match (hint, self.followed) {
+            (FailureHint::HostSilent, Some((ballot, _))) => {
+                let round_trip = cx.distance_delay(ballot.leader) * 2;
+                rank.min(self.reluctance_delay(cx).saturating_sub(round_trip) + cx.position_delay(ballot.leader))
+            }
+            _ => rank,
         };
-        (hinted_at + rank.saturating_sub(waited)).max(heard + cx.hinted_pre_vote_silence(hint) + rank)
+        (hinted_at + remaining).max(heard + cx.hinted_pre_vote_silence(hint) + rank)
     }
 
     /// Returns whether `node` was a leader that has recently been replaced after falling silent, and so is probably
