@@ -132,6 +132,10 @@ def rejected_host_probes(address, synod, started):
     await_armed(cluster)
 
 
+def count_pre_votes(cluster):
+    return sum(cluster.log(node).count("starting pre-vote") for node in FOLLOWERS)
+
+
 def frozen_leader_and_short_outages(synod, started):
     create_machines(3)
     cluster = start_cluster(synod, started)
@@ -140,9 +144,12 @@ def frozen_leader_and_short_outages(synod, started):
 
     print("the first outage is reported", flush=True)
     await_armed(cluster)
+    earlier_pre_votes = count_pre_votes(cluster)
     with leader_disconnected():
         until("both followers report the host", lambda: all(about_leader(cluster, REPORTS)))
+        until("a follower starts a pre-vote", lambda: count_pre_votes(cluster) > earlier_pre_votes)
     await_log(cluster, "suspending failover by host probes")
+    until("the leader suspends its reports too", lambda: "a peer reported this leader as failed" in cluster.log(LEADER))
     # The outage may have caused an election, and a host is probed only while it leads.
     cluster.await_writes(*cluster.nodes)
     await_first_leader(cluster)

@@ -12,7 +12,7 @@ use tokio::{
     task::JoinHandle,
     time::timeout,
 };
-use tracing::info;
+use tracing::{info, warn};
 
 use super::{
     Credentials, CredentialsError, FrameSink, IncomingCall, LinkState, PeerAddress, TrafficClass, TransportError,
@@ -202,6 +202,18 @@ impl Transport {
     pub fn host_probe_state(&self, peer: NodeId) -> Option<HostProbeState> {
         let link = self.shared.link(peer)?;
         HostMonitor::new(&link, &self.shared).state()
+    }
+
+    /// Suspends the reports of silent hosts, because a peer has reported this node as failed while it was running.
+    pub fn on_false_failure_report(&self) {
+        if let Some(timing) = &self.shared.settings.host_probes
+            && let Some(duration) = self.shared.host_suspension.on_short_outage(timing)
+        {
+            warn!(
+                ?duration,
+                "a peer reported this leader as failed, suspending failover by host probes"
+            );
+        }
     }
 
     /// Returns the smoothed round trip to a peer, or `None` if it is not connected. A pause of either process raises it

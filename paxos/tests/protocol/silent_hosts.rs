@@ -101,6 +101,46 @@ fn a_distant_node_does_not_wait_twice_for_its_distance() {
 }
 
 #[test]
+fn the_probes_of_a_distant_node_count_towards_the_wait_for_its_reluctance() {
+    // One step of 50 ms is less than the probes' round trip, so only the position of node 3 adds 10 ms.
+    let mut cluster = three_regions();
+    play(&mut cluster, "hand-back 60s 3; quietly elect 1; run 1s 1 1000");
+    play(&mut cluster, "measure 3 1 70ms; crash 1; crash 2");
+    pass(&mut cluster, PROBES_FAIL + 70);
+    play(&mut cluster, "host-silent 3 1");
+    for expected in [ReplicaRole::Follower, ReplicaRole::Canvassing] {
+        assert_eq!(status(&mut cluster, 3).standing, expected);
+        pass(&mut cluster, 10);
+    }
+}
+
+fn is_falsely_reported(cluster: &mut Cluster, node: u64) -> bool {
+    let replica = cluster.node(node).replica.as_mut().expect("the node runs");
+    replica.take_false_failure_report()
+}
+
+#[test]
+fn a_leader_learns_once_that_a_follower_has_reported_it() {
+    let mut cluster = three_nodes();
+    play(&mut cluster, "campaign 2; deliver");
+    assert!(!is_falsely_reported(&mut cluster, 1), "a pre-vote without a hint");
+    pass(&mut cluster, 1000);
+    play(&mut cluster, "host-silent 2 1; tick 2 170ms; deliver");
+    let reported = [1, 3, 1].map(|node| is_falsely_reported(&mut cluster, node));
+    assert_eq!(reported, [true, false, false]);
+}
+
+#[test]
+fn a_successor_is_not_affected_by_late_reports_of_its_predecessor() {
+    let mut cluster = three_regions();
+    let schedule = [(0, "cut *->5; cut 5->*"), (PROBES_FAIL, "host-silent 2 1")];
+    assert_eq!(fail_over(&mut cluster, &schedule), (2, 250));
+    let transcript = play(&mut cluster, "heal 5->*; host-silent 5 1; tick 5 100ms; deliver");
+    assert!(transcript.contains("5 starts a pre-vote"));
+    assert!(!is_falsely_reported(&mut cluster, 2));
+}
+
+#[test]
 fn false_hints_at_all_nodes_have_no_effect_while_heartbeats_arrive() {
     let mut cluster = three_nodes();
     for round in 0..50 {

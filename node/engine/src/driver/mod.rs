@@ -440,6 +440,9 @@ impl Driver {
     }
 
     fn publish(&mut self) {
+        if self.replica.take_false_failure_report() {
+            self.transport.on_false_failure_report();
+        }
         let unwritten = self.journal.queued_bytes();
         self.publisher
             .publish(&self.replica, &self.transport, &self.peers, unwritten);

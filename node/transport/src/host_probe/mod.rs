@@ -87,9 +87,12 @@ impl SharedSuspension {
         self.suspension.lock().is_active(self.clock.now())
     }
 
-    /// Starts or renews the suspension, and returns its length.
-    fn on_short_outage(&self, timing: &ProbeTiming) -> Duration {
-        self.suspension.lock().on_short_outage(self.clock.now(), timing)
+    /// Starts or renews the suspension. Returns its length, unless it was already active.
+    pub(super) fn on_short_outage(&self, timing: &ProbeTiming) -> Option<Duration> {
+        let (mut suspension, now) = (self.suspension.lock(), self.clock.now());
+        let was_active = suspension.is_active(now);
+        let length = suspension.on_short_outage(now, timing);
+        (!was_active).then_some(length)
     }
 }
 
@@ -267,9 +270,7 @@ impl<'a> HostMonitor<'a> {
             if self.link.host.received_at() != heard
                 || probes.iter_mut().any(|probe| probe.result() == ProbeResult::Answered)
             {
-                let was_active = suspension.is_active();
-                let duration = suspension.on_short_outage(timing);
-                if !was_active {
+                if let Some(duration) = suspension.on_short_outage(timing) {
                     warn!(
                         peer = peer.0,
                         ?duration,

@@ -135,6 +135,12 @@ impl Cluster {
     }
 
     fn watch_leader(&mut self, host: NodeIndex) {
+        if self
+            .process(host)
+            .is_some_and(|process| process.replica.take_false_failure_report())
+        {
+            self.suspend_reports(host);
+        }
         let overdue = self
             .probe_timing()
             .first_probe_after(self.plan.tuning.heartbeat_interval);
@@ -183,15 +189,19 @@ impl Cluster {
     }
 
     fn check_outage(&mut self, host: NodeIndex, silence: Silence, sent: u32) {
-        let (now, timing) = (self.now, self.probe_timing());
         if self.has_responded(host, silence) {
-            if let Some(process) = self.process(host) {
-                let suspension = &mut process.host_monitor.suspension;
-                suspension.on_short_outage(process.clock.read(now), &timing);
-            }
+            self.suspend_reports(host);
         } else if sent < OUTAGE_PROBES {
-            let (wait, sent) = (timing.short_outage() / OUTAGE_PROBES, sent + 1);
+            let (wait, sent) = (self.probe_timing().short_outage() / OUTAGE_PROBES, sent + 1);
             self.schedule_probe_event(wait, host, ProbeEvent::Outage { silence, sent });
+        }
+    }
+
+    fn suspend_reports(&mut self, host: NodeIndex) {
+        let (now, timing) = (self.now, self.probe_timing());
+        if let Some(process) = self.process(host) {
+            let suspension = &mut process.host_monitor.suspension;
+            suspension.on_short_outage(process.clock.read(now), &timing);
         }
     }
 
@@ -225,8 +235,8 @@ mod tests {
     const PREFERRED: NodeIndex = NodeIndex(0);
     const OUTAGES: usize = 6;
 
-    /// Starts three idle nodes with the default timeouts and no faults. Leadership returns to the first one.
-    fn start_cluster(seed: u64) -> Cluster {
+    /// Starts three idle nodes with the default timeouts and no faults. The first one is the preferred leader.
+    fn start_cluster(seed: u64, failback_delay: Option<Duration>) -> Cluster {
         let mut plan = Plan::new(seed);
         let proposal = Proposal {
             system: SystemSpec::Majority,
@@ -246,7 +256,7 @@ mod tests {
         (plan.tuning.heartbeat_interval, plan.tuning.election_timeout) = (SECOND / 10, SECOND);
         plan.tuning.reluctant = true;
         plan.leader_leases = LeaderLeasePlan {
-            hand_back: Some(SECOND * 2),
+            hand_back: failback_delay,
             ..LeaderLeasePlan::default()
         };
         (plan.client_leases, plan.local_reads) = (None, None);
@@ -271,7 +281,7 @@ mod tests {
 
     /// Isolates the preferred leader for half a second, again and again. Returns how many of these outages depose it.
     fn elections_during_flapping(seed: u64, keeps_suspensions: bool) -> usize {
-        let mut cluster = start_cluster(seed);
+        let mut cluster = start_cluster(seed, Some(SECOND * 2));
         let followers = [NodeIndex(1), NodeIndex(2)];
         let links = followers.map(|peer| [(PREFERRED, peer), (peer, PREFERRED)]).concat();
         let mut elections = 0;
@@ -301,9 +311,33 @@ mod tests {
     }
 
     #[test]
+    fn outages_of_the_whole_network_cause_at_most_one_election() {
+        let links = NodeIndex::all(3).flat_map(|from| NodeIndex::all(3).map(move |to| (from, to)));
+        let links = Vec::from_iter(links.filter(|(from, to)| from != to));
+        let mut runs_with_an_election = 0;
+        for seed in 0..16 {
+            let mut cluster = start_cluster(seed, None);
+            run_for(&mut cluster, SECOND * 10);
+            let mut elections = 0;
+            // The outages end at various times between two heartbeats.
+            for outage in 0..20 {
+                let ballots = cluster.oracle.ledger().ballot_count();
+                cluster.change_links(&LinkChange::Cut(links.clone()));
+                run_for(&mut cluster, Duration::from_millis(200 + 7 * (seed + outage)));
+                cluster.change_links(&LinkChange::Heal(links.clone()));
+                run_for(&mut cluster, SECOND * 3);
+                elections += usize::from(cluster.oracle.ledger().ballot_count() > ballots);
+            }
+            assert!(elections <= 1, "seed {seed}: {elections} elections");
+            runs_with_an_election += elections;
+        }
+        assert!(runs_with_an_election > 0, "no outage had an effect");
+    }
+
+    #[test]
     fn a_crashed_machine_is_replaced_early_but_a_paused_process_is_not() {
         for has_crashed in [true, false] {
-            let mut cluster = start_cluster(0);
+            let mut cluster = start_cluster(0, Some(SECOND * 2));
             run_for(&mut cluster, SECOND * 10);
             assert_eq!(Vec::from_iter(cluster.leaders()), [PREFERRED]);
             let node = &mut cluster.nodes[PREFERRED.index()];
