@@ -282,7 +282,7 @@ impl LeaderState {
             None if is_leaderless => caught_up,
             None => return None,
         };
-        wrong!(BehindAccepted => return None);
+        wrong!(BehindAccepted if !is_leaderless => return None);
         Some(ChangeRejection::Behind {
             caught_up: available.len() as u8,
             voters: next.universe().len() as u8,
