@@ -2,10 +2,11 @@
 //!
 //! A side abandons a recovery by removing or replacing all its survivors. The configurations show that: a change gives
 //! a new disk its own epoch as the incarnation (R9), and the disks of the survivors are older than the configuration
-//! that the recovery has appended to `default`.
+//! that the recovery has appended to `default`. Several attempts raise that epoch, so the incarnations of the sealed
+//! disks count too, if the record has them.
 //!
-//! They show nothing if the recovery ran on a copy of a disk, or has a higher epoch after several attempts. So before a
-//! node outside the configuration can fence this one, the members are asked too.
+//! The configurations show nothing if the recovery ran on a copy of a disk. So before a node outside the configuration
+//! can fence this one, the members are asked too.
 //!
 //! A member that is down cannot respond, but its watermark (A10) is remembered. A survivor sends nothing to the lost
 //! nodes after its seal, so if they remember more of its disk than it has sealed, the recovery ran on an older copy.
@@ -16,7 +17,7 @@ use std::collections::BTreeSet;
 use std::slice;
 
 use paxos::{DiskWatermark, MemberId};
-use quorum::{Configuration, Member, NodeId, Voters};
+use quorum::{Configuration, Incarnation, Member, NodeId, Voters};
 
 use super::record::RecoveryRecord;
 use crate::mutant::{ControlMutant, mutated};
@@ -119,16 +120,33 @@ impl RecordRecipient<'_> {
 
         // Without such epochs, this node may merely be behind, and not know the survivor yet.
         let later_epochs = default.epoch..=self.cluster.epoch().0;
+        // R9: a disk's incarnation is at least the epoch that has admitted it, and that of its successor is higher.
+        let sealed = self.find_sealed_incarnation(peer, survivor);
+        let is_after_sealed = |epoch: u64| sealed.is_some_and(|sealed| epoch > sealed.0);
         match self.cluster.member(survivor) {
-            Some(member) => later_epochs.contains(&member.incarnation.0),
-            None => !later_epochs.is_empty(),
+            Some(member) => later_epochs.contains(&member.incarnation.0) || is_after_sealed(member.incarnation.0),
+            None => !later_epochs.is_empty() || is_after_sealed(self.cluster.epoch().0),
         }
+    }
+
+    /// Returns the newest disk of a survivor that has sealed `default` in the recoveries that this node has missed.
+    fn find_sealed_incarnation(&self, peer: &RecoveryRecord, survivor: NodeId) -> Option<Incarnation> {
+        let missed = peer.sealed_watermarks.iter().filter(|(id, _)| self.has_missed(**id));
+        let disks = missed.flat_map(|(_, disks)| disks).map(|(disk, _)| disk);
+        disks
+            .filter(|disk| disk.node == survivor)
+            .map(|disk| disk.incarnation)
+            .max()
+    }
+
+    fn has_missed(&self, recovery: u64) -> bool {
+        self.record.is_none_or(|own| !own.generation.contains(&recovery))
     }
 
     /// Returns the survivors of the peer's recoveries that this node has missed.
     fn missed_survivors<'r>(&self, peer: &'r RecoveryRecord) -> impl Iterator<Item = &'r NodeId> {
         let earlier = peer.earlier_survivors.iter();
-        let missed = earlier.filter(move |(id, _)| self.record.is_none_or(|own| !own.generation.contains(id)));
+        let missed = earlier.filter(move |(id, _)| self.has_missed(**id));
         missed.flat_map(|(_, survivors)| survivors).chain(&peer.survivors)
     }
 }

@@ -42,9 +42,8 @@ fn a_recovery_applies_until_all_its_survivors_are_removed_or_replaced() {
         (5, &[(1, 1), (2, 1), (3, 1), (4, 1)], true),
         (2, &[(1, 2), (2, 1), (3, 1), (4, 1)], true),
         (2, &[(2, 1), (3, 1), (4, 1)], true),
-        // The node is behind, or an administrator has chosen the incarnations.
+        // The node is behind.
         (1, &[(3, 1), (4, 1)], true),
-        (2, &[(1, 9), (2, 9), (3, 1), (4, 1)], true),
         (3, &[(1, 2), (2, 3), (3, 1), (4, 1)], false),
         (3, &[(1, 3), (3, 1), (4, 1)], false),
         (2, &[(3, 1), (4, 1)], false),
@@ -62,6 +61,44 @@ fn a_recovery_applies_until_all_its_survivors_are_removed_or_replaced() {
 fn an_abandoned_recovery_that_applies_is_detected() {
     mutant::set(Some(ControlMutant::AbandonedRecoveryApplies));
     a_recovery_applies_until_all_its_survivors_are_removed_or_replaced();
+}
+
+#[test]
+fn the_sealed_disks_show_that_a_repeated_recovery_was_abandoned() {
+    // The survivors were admitted in epoch 3, and further attempts have raised the recovery's epoch.
+    let mut repeated = recovered();
+    repeated.logs.get_mut(&DEFAULT).unwrap().epoch = 8;
+    for (disk, _) in repeated.sealed_watermarks.values_mut().flatten() {
+        disk.incarnation = Incarnation(3);
+    }
+    let mut of_release_0_6 = repeated.clone();
+    of_release_0_6.sealed_watermarks.clear();
+
+    for (epoch, disks, applies) in [
+        (5, &[(1, 3), (2, 3), (3, 1)][..], true),
+        (5, &[(1, 4), (2, 3), (3, 1)], true),
+        // The node is behind, and knows earlier disks of the survivors, or none.
+        (2, &[(1, 1), (2, 2), (3, 1)], true),
+        (2, &[(3, 1)], true),
+        (5, &[(1, 4), (2, 5), (3, 1)], false),
+        (5, &[(1, 4), (3, 1)], false),
+        (5, &[(3, 1)], false),
+        // An administrator has chosen the incarnations.
+        (5, &[(1, 9), (2, 9), (3, 1)], false),
+    ] {
+        let cluster = cluster(epoch, disks);
+        let accepts = |record| recipient(&cluster, 3, false).accepts(record, NodeId(1));
+        assert_eq!(accepts(&repeated), applies, "{disks:?} in epoch {epoch}");
+        assert!(accepts(&of_release_0_6), "{disks:?} in epoch {epoch}");
+    }
+}
+
+#[test]
+fn an_administrators_incarnations_alone_show_no_replacement() {
+    let mut record = recovered();
+    record.sealed_watermarks.clear();
+    let cluster = cluster(2, &[(1, 9), (2, 9), (3, 1), (4, 1)]);
+    assert!(recipient(&cluster, 3, false).accepts(&record, NodeId(1)));
 }
 
 #[test]

@@ -91,6 +91,38 @@ async fn leftovers_of_an_abandoned_recovery_fence_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_disk_of_a_repeated_and_abandoned_recovery_fences_nobody() {
+    let mut cluster = Cluster::prepare_in_regions(&["dc1", "dc1", "dc1", "dc2", "dc2"], "majority");
+    cluster.bootstrap().await;
+    put_with_retry(&cluster, cluster.members[3].clients, put("k", "v")).await;
+    cluster.members[..3].iter_mut().for_each(|member| member.kill());
+    recover(&cluster, "--lost dc1 --yes --accept-risk lost-writes").await;
+    put_with_retry(&cluster, cluster.members[3].clients, put("k", "abandoned")).await;
+    cluster.members[4].kill();
+    recover(&cluster, "--lost dc1,n5 --yes --accept-risk lost-writes").await;
+    cluster.members[3].kill();
+
+    // The first new incarnation is below the epoch of the second recovery.
+    cluster.members[..3].iter_mut().for_each(|member| member.start(false));
+    let original = cluster.members[0].clients;
+    put_with_retry(&cluster, original, put("k", "original")).await;
+    for name in ["n4", "n5"] {
+        run(&cluster, &format!("member replace {name} --out {name}.join.toml")).await;
+    }
+    let are_replaced = |status: &status::NodeStatus| status.epoch > 2;
+    for index in 0..3 {
+        cluster.await_status(index, "both are replaced", are_replaced).await;
+    }
+
+    cluster.members[3].start(false);
+    for member in &cluster.members[..3] {
+        let has_ignored = async || member.read_log().contains("ignoring a peer's recovery").then_some(());
+        cluster.until("the record is ignored", has_ignored).await;
+    }
+    put_with_retry(&cluster, original, put("k", "later")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_recovery_on_a_copy_of_a_disk_fences_nobody() {
     let mut cluster = Cluster::prepare_in_regions(&TWO_SITES[..3], "majority");
     cluster.bootstrap().await;
