@@ -436,6 +436,10 @@ pub(super) fn socket(text: &str) -> Result<SocketAddr, ValueError> {
         .map_err(|_| ValueError::malformed(text, "an address such as 127.0.0.1:2379 or [::]:2379"))
 }
 
+pub(super) fn boolean(text: &str) -> Result<bool, ValueError> {
+    text.parse().map_err(|_| ValueError::Neither("true", "false"))
+}
+
 pub(super) fn integer(text: &str, range: RangeInclusive<u64>) -> Result<u64, ValueError> {
     let (min, max) = (i128::from(*range.start()), i128::from(*range.end()));
     let number: Option<u64> = text.trim().parse().ok();

@@ -316,9 +316,7 @@ impl Settings {
         }
         let etcd_version = keys.or("listen.reported_etcd_version", EtcdVersion::DEFAULT, EtcdVersion::parse);
         let admin_token_file = read_admin_token(keys);
-        let client_port_operations = keys.or("admin.client_port_operations", true, |text| {
-            text.parse().map_err(|_| ValueError::Neither("true", "false"))
-        });
+        let client_port_operations = keys.or("admin.client_port_operations", true, keys::boolean);
         let audit_file = keys.optional_path("audit.file");
         let certificates = PeerCertificateFiles::read(keys);
         let served = tls::read(keys);
@@ -338,9 +336,7 @@ impl Settings {
             "anywhere" => Ok(DetourMode::Anywhere),
             _ => Err(ValueError::DetourMode),
         });
-        let host_probes = keys.or("peers.host_probes", true, |text| {
-            text.parse().map_err(|_| ValueError::Neither("true", "false"))
-        });
+        let host_probes = keys.or("peers.host_probes", true, keys::boolean);
         let limits = Limits::read(keys);
         let compaction = CompactionSettings::read(keys);
         let catch_up = CatchUpSettings::read(keys);

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 
 use super::CredentialDirectory;
-use super::keys::SettingsReader;
+use super::keys::{SettingsReader, boolean};
 use super::value_error::ValueError;
 
 /// The TLS settings of one port.
@@ -125,11 +125,7 @@ fn read_port(keys: &mut SettingsReader, names: &TlsSettingNames) -> Option<Optio
     let revoked = keys.optional_file(names.revoked);
     let keyspace_ca_dir = names.keyspaces.and_then(|key| keys.optional_directory(key));
     let min_version = keys.or(names.min_version, TlsVersion::default(), TlsVersion::parse);
-    let required = keys.or(names.required, None, |text| match text {
-        "true" => Ok(Some(true)),
-        "false" => Ok(Some(false)),
-        _ => Err(ValueError::Neither("true", "false")),
-    })?;
+    let required = keys.or(names.required, None, |text| boolean(text).map(Some))?;
     let min_version = min_version?;
     let is_unset = (&client_ca, &revoked, &keyspace_ca_dir, required) == (&None, &None, &None, None);
     let (certificate, key) = match (certificate, key) {
