@@ -91,7 +91,6 @@ impl SaveArgs {
             (Some(dir), _) => self.add_to(dir, &fetch)?.1,
             (None, Some(file)) => match bucket::parse_url(file)? {
                 Some(url) => bucket::save(&url, &self.bucket, &fetch)?,
-                None if file.exists() => bail!(BackupFileError::AlreadyExists(file.clone())),
                 None => fetch(file)?,
             },
             (None, None) => bail!("give a file, or a directory with --out"),
@@ -316,20 +315,43 @@ fn describe_ignored_variable(given: &[String], is_set: impl Fn(&str) -> bool) ->
     })
 }
 
+/// Saves from the first endpoint that works. Stops at an error that would recur with every endpoint.
 fn try_endpoints(endpoints: &[impl AsRef<str>], save: impl Fn(&str) -> Result<BackupSummary>) -> Result<BackupSummary> {
     let mut reasons = Vec::new();
     for endpoint in endpoints {
         match save(endpoint.as_ref()) {
             Ok(facts) => return Ok(facts),
+            Err(reason) if reason.downcast_ref().is_some_and(is_output_error) => return Err(reason),
             Err(reason) => reasons.push(format!("{reason:#}")),
         }
     }
     Err(anyhow!(reasons.join("; ")))
 }
 
+/// Returns whether the output file alone causes an error. A full disk does not count, because the required space
+/// depends on the endpoint's estimate.
+fn is_output_error(error: &BackupFileError) -> bool {
+    use BackupFileError::{AlreadyExists, Io, StdoutUnsupported};
+    matches!(error, AlreadyExists(_) | Io { .. } | StdoutUnsupported)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_of_the_output_file_is_reported_once_and_that_of_an_endpoint_for_each() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let count = |file: &Path, words: &str| {
+            let save = |_: &str| backup::save_from(file, |take| take(b"this is not a snapshot of any version"));
+            let error = try_endpoints(&["a", "b"], save).expect_err("nothing valid to save");
+            format!("{error:#}").matches(words).count()
+        };
+        assert_eq!(count(directory.path(), "exists already"), 1);
+        assert_eq!(count(&directory.path().join("missing/new.snap"), "new.snap"), 1);
+        assert_eq!(count(Path::new("-"), "standard output"), 1);
+        assert_eq!(count(&directory.path().join("new.snap"), "new.snap"), 2);
+    }
 
     #[test]
     fn ignored_admin_endpoints_cause_a_warning_only_if_the_default_address_is_used() {
