@@ -35,11 +35,17 @@ pub(super) struct KeyspaceCas {
     pub(super) revoked: BTreeMap<String, Vec<RevocationList>>,
     /// The keyspaces that have a file `NAME.none`.
     pub(super) waived: BTreeSet<String>,
-    /// Warnings to log: one for each file that applies to no keyspace, and one if the local list could not be
-    /// written.
-    pub(super) warnings: Vec<String>,
-    /// Describes each unusable revocation list that has no CA file beside it. These are among the `warnings` too.
+    /// One for each file that applies to no keyspace, and one if the local list could not be written.
+    warnings: Vec<String>,
+    /// Describes each unusable revocation list that has no CA file beside it.
     pub(super) errors: Vec<String>,
+}
+
+impl KeyspaceCas {
+    /// Returns the warnings and the errors.
+    pub(super) fn problems(&self) -> Vec<String> {
+        [&self.warnings[..], &self.errors].concat()
+    }
 }
 
 impl KeyspaceCaDirectory {
@@ -54,10 +60,7 @@ impl KeyspaceCaDirectory {
     /// Reads the CA directory and updates the record of keyspaces that require a CA. `names` is `None` until the node
     /// has opened its data directory, and the record is not written to disk until then.
     pub(super) fn read(&self, names: Option<&dyn KeyspaceResolver>) -> Result<KeyspaceCas, TlsError> {
-        let files = files(&self.directory).map_err(|error| TlsError::Read {
-            path: self.directory.path.clone(),
-            error,
-        })?;
+        let files = files(&self.directory).map_err(TlsError::read(&self.directory.path))?;
         let is_ca_removed = |name: &str| files.contains_key(&format!("{name}.none"));
         let is_erased = |name: &str| name == DEFAULT || names.is_some_and(|names| names.is_known_absent(name));
         for name in self
@@ -93,11 +96,11 @@ impl KeyspaceCaDirectory {
                 found.errors.push(format!("a revocation list is unusable: {reason}"));
             }
             if *file == right {
-                let read = fs::read(readable).map_err(|error| format!("{shown}: {error}"));
                 let read = self.read_revoked(name, &files).and_then(|revoked| {
                     found.revoked.insert(name.to_owned(), revoked);
-                    read
+                    fs::read(readable).map_err(TlsError::read(&path))
                 });
+                let read = read.map_err(|error| error.to_string());
                 found.by_keyspace.insert(name.to_owned(), read);
                 self.list.set(name, true);
             } else if files.contains_key(&right) || is_ca_removed(name) {
@@ -122,7 +125,6 @@ impl KeyspaceCaDirectory {
                 found.warnings.push(remark);
             }
         }
-        found.warnings.extend(found.errors.iter().cloned());
         if names.is_some() {
             found
                 .warnings
@@ -132,7 +134,7 @@ impl KeyspaceCaDirectory {
     }
 
     /// Reads the revocation list of a keyspace. An unusable one closes the keyspace, as an unusable CA does.
-    fn read_revoked(&self, name: &str, files: &BTreeMap<String, PathBuf>) -> Result<Vec<RevocationList>, String> {
+    fn read_revoked(&self, name: &str, files: &BTreeMap<String, PathBuf>) -> Result<Vec<RevocationList>, TlsError> {
         let names = [format!("{name}.crl"), format!("{name}.crl.pem")];
         let mut revoked = Vec::new();
         for (file, readable) in files {
@@ -145,9 +147,9 @@ impl KeyspaceCaDirectory {
 }
 
 /// Reads a file of revocation lists at `readable`. An error names it by its configured `path`.
-fn read_lists(path: &Path, readable: &Path) -> Result<Vec<RevocationList>, String> {
-    let content = fs::read(readable).map_err(|error| format!("{}: {error}", path.display()))?;
-    pem::revocation_lists(&content).map_err(|error| format!("{}: {error}", path.display()))
+fn read_lists(path: &Path, readable: &Path) -> Result<Vec<RevocationList>, TlsError> {
+    let content = fs::read(readable).map_err(TlsError::read(path))?;
+    pem::revocation_lists(&content).map_err(TlsError::pem(path))
 }
 
 fn missing_ca_message(name: &str, reason: &str) -> String {

@@ -97,16 +97,24 @@ pub enum TlsError {
     },
 }
 
+impl TlsError {
+    /// Returns a function that adds `path` to an I/O error.
+    pub(super) fn read(path: &Path) -> impl FnOnce(io::Error) -> TlsError {
+        let path = path.to_owned();
+        move |error| TlsError::Read { path, error }
+    }
+
+    /// Returns a function that adds `path` to a [`PemError`].
+    pub(super) fn pem(path: &Path) -> impl FnOnce(PemError) -> TlsError {
+        let path = path.to_owned();
+        move |error| TlsError::Pem { path, error }
+    }
+}
+
 /// A [`TlsError`] at startup. Its message includes a suggested fix.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}. Correct the file, or its path in the settings")]
 pub struct TlsLoadError(pub TlsError);
-
-/// Returns a function that adds `path` to a [`PemError`].
-fn in_file(path: &Path) -> impl FnOnce(PemError) -> TlsError {
-    let path = path.to_owned();
-    move |error| TlsError::Pem { path, error }
-}
 
 /// The contents of all TLS files of a port.
 #[derive(Clone, PartialEq, Eq)]
@@ -139,7 +147,7 @@ impl TlsFileContents {
     fn revocations(&self, files: &PortTlsSettings) -> Result<Revocations, TlsError> {
         let mut all = Revocations::default();
         if let Some(file) = files.client_ca.as_ref().and_then(|ca| ca.crl_file.as_ref()) {
-            let lists = pem::revocation_lists(&self.revoked).map_err(in_file(file))?;
+            let lists = pem::revocation_lists(&self.revoked).map_err(TlsError::pem(file))?;
             all.add_lists(lists, &InstalledFor::Port);
         }
         for (name, lists) in &self.keyspaces.revoked {
@@ -171,12 +179,7 @@ impl TlsFileContents {
         shared: &SharedLists,
         names: Option<&dyn KeyspaceResolver>,
     ) -> Result<TlsFileContents, TlsError> {
-        let read = |path: &Path| {
-            std::fs::read(path).map_err(|error| TlsError::Read {
-                path: path.to_owned(),
-                error,
-            })
-        };
+        let read = |path: &Path| std::fs::read(path).map_err(TlsError::read(path));
         let read_if = |path: Option<&PathBuf>| path.map_or(Ok(Vec::new()), |path| read(path));
         let ca = files.client_ca.as_ref();
         Ok(TlsFileContents {
@@ -365,7 +368,7 @@ impl PortTls {
     #[must_use]
     pub fn keyspace_ca_warnings(&self) -> Vec<String> {
         let configs = self.configs();
-        let unused = configs.contents.keyspaces.warnings.clone();
+        let unused = configs.contents.keyspaces.problems();
         configs.describe_closed().chain(unused).collect()
     }
 
@@ -390,16 +393,16 @@ impl PortTls {
         stop: watch::Receiver<bool>,
     ) {
         let take = |configs: Arc<ServerConfigs>, content: &TlsFileContents| {
-            let remarks = &content.keyspaces.warnings;
+            let problems = content.keyspaces.problems();
             let (expires_at, is_valid) = (
                 configs.expires_at,
-                remarks.is_empty() && configs.keyspaces.values().all(Result::is_ok),
+                problems.is_empty() && configs.keyspaces.values().all(Result::is_ok),
             );
             self.configs.send_replace(configs);
             *self.reload_error.lock() = None;
             on_reload(Some(expires_at), is_valid);
-            for remark in remarks {
-                warn!("client_tls.keyspace_ca_dir: {remark}");
+            for problem in problems {
+                warn!("client_tls.keyspace_ca_dir: {problem}");
             }
         };
         let initial = self.configs().contents.clone();
@@ -603,8 +606,8 @@ fn build_configs(
     protocols: Protocols,
     content: &TlsFileContents,
 ) -> Result<ServerConfigs, TlsError> {
-    let chain = pem::certificates("certificate", &content.certificate).map_err(in_file(&files.certificate))?;
-    let leaf_expiry = pem::expiry(&chain[0]).map_err(in_file(&files.certificate))?;
+    let chain = pem::certificates("certificate", &content.certificate).map_err(TlsError::pem(&files.certificate))?;
+    let leaf_expiry = pem::expiry(&chain[0]).map_err(TlsError::pem(&files.certificate))?;
     let expires_at = chain_expiry(&chain).unwrap_or(leaf_expiry);
     let configure = |verifier| build_server_config(files, protocols, chain.clone(), &content.key, verifier);
     let ca = files.client_ca.as_ref();
@@ -624,7 +627,7 @@ fn build_configs(
         Some(ca) => {
             // The node starts even if all of them have expired, because the other members still need its votes.
             let verifier = TrustedCas::parse(&content.ca).and_then(|cas| build_verifier(None, cas, ca.required));
-            configure(Some(verifier.map_err(in_file(&ca.file))?))?
+            configure(Some(verifier.map_err(TlsError::pem(&ca.file))?))?
         }
         None => configure(None)?,
     };
@@ -671,7 +674,7 @@ fn build_server_config(
     key: &[u8],
     verifier: Option<Arc<dyn ClientCertVerifier>>,
 ) -> Result<Arc<ServerConfig>, TlsError> {
-    let key = pem::private_key(key).map_err(in_file(&files.key))?;
+    let key = pem::private_key(key).map_err(TlsError::pem(&files.key))?;
     let together = |error: rustls::Error| match error {
         rustls::Error::InconsistentKeys(_) => TlsError::KeyMismatch {
             key: files.key.clone(),
