@@ -6,8 +6,11 @@
 #[cfg(test)]
 mod tests;
 
+use std::time::Duration;
+
 use clap::builder::OsStringValueParser;
-use clap::{Args, Command};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command};
 use client::survey::admin::AdminCredentials;
 use client::survey::cluster_status::ENDPOINTS_VARIABLE;
 
@@ -33,6 +36,15 @@ pub(crate) fn accept_token_file(command: Command) -> Command {
                 .value_parser(OsStringValueParser::new())
                 .display_order(None),
         )
+    })
+}
+
+/// Returns the value of `--timeout` if the command line has that flag, before or after any subcommand.
+pub(crate) fn explicit_timeout(matches: &ArgMatches) -> Option<Duration> {
+    let inner = matches.subcommand().and_then(|(_, inner)| explicit_timeout(inner));
+    inner.or_else(|| {
+        let timeout = *matches.try_get_one("timeout").ok()??;
+        (matches.value_source("timeout") == Some(ValueSource::CommandLine)).then_some(timeout)
     })
 }
 

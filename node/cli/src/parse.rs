@@ -10,12 +10,19 @@ use base::format::PrintFormat;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Error, Parser};
 
+use crate::connection_flags::explicit_timeout;
 use crate::output::{print_failure_json, set_format};
 
 /// Parses the arguments of this process. On failure, prints the error or the help and returns the exit code: 2, or 0
-/// after help.
+/// after help. An explicit `--timeout` also becomes the timeout of DNS lookups.
 pub(super) fn parse<L: Parser>() -> Result<L, ExitCode> {
-    L::try_parse().map_err(|error| {
+    let parsed = L::command().try_get_matches().and_then(|matches| {
+        if let Some(timeout) = explicit_timeout(&matches) {
+            client::connection::set_lookup_timeout(timeout);
+        }
+        L::from_arg_matches(&matches).map_err(|error| error.format(&mut L::command()))
+    });
+    parsed.map_err(|error| {
         let error = reword_number_error(error, &mut L::command());
         let printed = error.print();
         if error.use_stderr() {

@@ -1,7 +1,11 @@
 //! Tests that no command has other connection flags than the shared ones, except for the reasons listed here.
 
-use clap::{Arg, Args, Command};
+use std::time::Duration;
 
+use clap::{Arg, Args, Command, CommandFactory};
+
+use super::explicit_timeout;
+use crate::CommandLine;
 use crate::keyspace_client::AdminTarget;
 use crate::reference::all_commands;
 
@@ -88,4 +92,24 @@ fn every_listed_exception_is_a_command() {
         let name = format!("synod {listed}");
         assert!(commands.iter().any(|(known, _)| *known == name), "{name}");
     }
+}
+
+#[test]
+fn a_timeout_is_explicit_only_if_the_command_line_has_it() {
+    let timeout = |line: &str| {
+        let matches = CommandLine::command().try_get_matches_from(format!("synod {line}").split(' '));
+        explicit_timeout(&matches.expect(line))
+    };
+    for line in [
+        "status",
+        "member list",
+        "move-leader",
+        "snapshot save file",
+        "migrate etcd:2379 --keyspace orders",
+    ] {
+        assert_eq!(timeout(line), None, "{line}");
+        let line = format!("{line} --timeout 2s");
+        assert_eq!(timeout(&line), Some(Duration::from_secs(2)), "{line}");
+    }
+    assert_eq!(timeout("dev"), None);
 }

@@ -27,6 +27,7 @@ pub use connector::{Connector, ServerAddress};
 pub use endpoint::Endpoint;
 pub use error::{ChannelError, ConnectError, EndpointError, TlsConfigError};
 pub use login::LoginOptions;
+pub use tcp::set_lookup_timeout;
 pub use tls_options::{ClientCertificate, TlsOptions};
 
 /// The ALPN protocols that a TLS handshake offers for gRPC.

@@ -1,11 +1,12 @@
 //! Opens TCP connections with the resolver of the nodes, and tries all addresses of a name as they do.
 
 use std::net::SocketAddr;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use transport::{ATTEMPT_DELAY, Resolver};
+use transport::{ATTEMPT_DELAY, DialError, Resolver};
 
 use super::{ConnectError, Endpoint};
 
@@ -15,10 +16,33 @@ static RESOLVER: Resolver = Resolver::system();
 #[cfg(test)]
 static RESOLVER: Resolver = Resolver::new(tests::query);
 
-/// Returns the addresses of `endpoint`. The lookup has its own timeout.
+static LOOKUP_TIMEOUT: OnceLock<Duration> = OnceLock::new();
+
+/// Longer than the resolver waits for a slow lookup before it returns the known addresses.
+const MIN_LOOKUP_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// Limits how long each connection of this process waits for DNS. Only the first call has an effect.
+///
+/// Without it, the resolver's own timeout applies. That outlasts a name server that is down, which the default timeouts
+/// of commands do not.
+pub fn set_lookup_timeout(timeout: Duration) {
+    let _ = LOOKUP_TIMEOUT.set(timeout);
+}
+
+/// Returns the addresses of `endpoint`. The lookup has [its own timeout](set_lookup_timeout).
 pub(super) async fn resolve(endpoint: &Endpoint) -> Result<Vec<SocketAddr>, ConnectError> {
-    let addresses = RESOLVER.resolve(&endpoint.to_string()).await;
-    addresses.map_err(|error| ConnectError::Network(error.to_string()))
+    resolve_within(endpoint, LOOKUP_TIMEOUT.get().copied().unwrap_or(Duration::MAX)).await
+}
+
+async fn resolve_within(endpoint: &Endpoint, timeout: Duration) -> Result<Vec<SocketAddr>, ConnectError> {
+    let timeout = timeout.max(MIN_LOOKUP_TIMEOUT);
+    let timed_out = |_| {
+        Err(DialError::Unresolved(
+            format!("no DNS response within {timeout:?}").into(),
+        ))
+    };
+    let addresses = tokio::time::timeout(timeout, RESOLVER.resolve(&endpoint.to_string())).await;
+    (addresses.unwrap_or_else(timed_out)).map_err(|error| ConnectError::Network(error.to_string()))
 }
 
 /// Connects to the first address of `endpoint` that accepts, and also returns it. `timeout` applies to each address.
@@ -65,8 +89,8 @@ mod tests {
 
     use super::*;
 
-    /// Resolves `ports-A-B` to these ports of the loopback address. `slow` fails after a delay, and `answers-once`
-    /// hangs in its second lookup.
+    /// Resolves `ports-A-B` to these ports of the loopback address. `slow` fails after a delay, `silent` hangs, and
+    /// `answers-once` hangs in its second lookup.
     pub(super) fn query(name: &str) -> io::Result<Vec<SocketAddr>> {
         static HAS_ANSWERED: AtomicBool = AtomicBool::new(false);
         let loopback = |port: &str| SocketAddr::from(([127, 0, 0, 1], port.parse().unwrap()));
@@ -75,6 +99,9 @@ mod tests {
                 std::thread::sleep(Duration::from_millis(200));
                 Err(io::Error::other("a late answer"))
             }
+            ("silent", _) => loop {
+                std::thread::park();
+            },
             ("answers-once", port) => {
                 if HAS_ANSWERED.swap(true, Ordering::Relaxed) {
                     std::thread::sleep(Duration::MAX);
@@ -93,5 +120,13 @@ mod tests {
         let endpoint = "answers-once:7480".parse().unwrap();
         let first = resolve(&endpoint).await.unwrap();
         assert_eq!(resolve(&endpoint).await.unwrap(), first);
+        assert_eq!(resolve_within(&endpoint, Duration::ZERO).await.unwrap(), first);
+    }
+
+    #[tokio::test]
+    async fn a_lookup_without_a_response_ends_at_the_timeout() {
+        let error = resolve_within(&"silent:7480".parse().unwrap(), Duration::from_millis(300)).await;
+        let expected = "the name does not resolve (no DNS response within 300ms)";
+        assert_eq!(error.unwrap_err().to_string(), expected);
     }
 }

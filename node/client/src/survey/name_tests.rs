@@ -20,7 +20,7 @@ fn bind() -> (TcpSocket, SocketAddr) {
 }
 
 #[tokio::test]
-async fn the_timeout_of_a_command_does_not_limit_the_lookup() {
+async fn the_timeout_of_a_request_does_not_limit_the_lookup() {
     let timeout = Duration::from_millis(1);
     let admin = get("slow:1", "/", timeout).unwrap_err().to_string();
     let grpc = channel("slow:2", timeout).await.err().unwrap().to_string();
