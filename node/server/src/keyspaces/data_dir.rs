@@ -1,6 +1,7 @@
 //! The data directory of a keyspace on this node. It is created exactly once each time the node becomes a member (S1 to
 //! S3, [`Keyspace::participation`]).
 
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use base::failure::{FatalError, during};
@@ -157,7 +158,7 @@ pub(super) enum EraseError {
     )]
     Missing(PathBuf),
     #[error(transparent)]
-    Io(#[from] std::io::Error),
+    Io(#[from] io::Error),
 }
 
 /// S8: erases the replica of a keyspace that `member` has left. Returns whether this node had a directory for it.
@@ -176,9 +177,31 @@ pub(super) fn erase(
         return Err(EraseError::Missing(dir));
     }
     // The roster comes first, so that a half-erased directory is never opened.
-    roster.mark_left(number, member)?;
-    KeyspaceRecord::remove(data_dir, number)?;
+    remove(data_dir, number, || roster.mark_left(number, member))?;
     Ok(had_replica)
+}
+
+/// Calls `update_roster`, and then removes the directory and the record of a keyspace whose replica has stopped.
+///
+/// If the disk has no space for the new roster, the replica's state is removed first. A7: that is safe even if the node
+/// then crashes, because the promises and votes are in the journal.
+pub(super) fn remove(
+    data_dir: &Path,
+    number: u64,
+    mut update_roster: impl FnMut() -> io::Result<()>,
+) -> io::Result<()> {
+    if let Err(error) = update_roster() {
+        let dir = KeyspaceRecord::dir(data_dir, number);
+        let state = dir.join("state");
+        if !matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) || !state.exists() {
+            return Err(error);
+        }
+        std::fs::remove_dir_all(state)?;
+        // A file system may release the space only once the removal is durable.
+        std::fs::File::open(dir)?.sync_all()?;
+        update_roster()?;
+    }
+    KeyspaceRecord::remove(data_dir, number)
 }
 
 #[cfg(test)]
@@ -269,6 +292,36 @@ mod tests {
         assert!(!there.exists(), "the directory was recreated");
         std::fs::rename(&away, &there).expect("it is put back");
         assert!(node.find().is_ok());
+    }
+
+    #[test]
+    fn a_replica_is_erased_although_the_disk_has_no_space_for_the_roster() {
+        let node = TestNode::new();
+        let (state, journal) = (node.path("keyspaces/1/state"), node.path("keyspaces/1/journal"));
+        let result = remove(&node.settings.data_dir, 1, || {
+            assert!(journal.exists(), "the promises must stay until the roster is written");
+            if state.exists() {
+                return Err(ErrorKind::StorageFull.into());
+            }
+            Ok(())
+        });
+        result.expect("the state has freed the space");
+        assert!(!node.path("keyspaces/1").exists());
+    }
+
+    #[test]
+    fn the_journal_stays_while_the_roster_cannot_be_written() {
+        let node = TestNode::new();
+        for (kind, has_state) in [
+            (ErrorKind::PermissionDenied, true),
+            (ErrorKind::StorageFull, false),
+            (ErrorKind::StorageFull, false),
+        ] {
+            let result = remove(&node.settings.data_dir, 1, || Err(kind.into()));
+            assert_eq!(result.expect_err("the roster is not written").kind(), kind);
+            assert_eq!(node.path("keyspaces/1/state").exists(), has_state);
+            assert!(node.path("keyspaces/1/journal").exists());
+        }
     }
 
     /// A volume that was thought lost is mounted again, and hides the directory of the node's newer incarnation.

@@ -452,12 +452,8 @@ impl KeyspaceSupervisor {
     fn remove_purged(&mut self, number: u64) {
         self.closed.remove(&number);
         let data_dir = &self.shared.settings.data_dir;
-        let erased = block_in_place(|| {
-            // Update the roster first, so that a failed removal is retried at the next start instead of in every
-            // iteration.
-            self.roster.remove(number)?;
-            KeyspaceRecord::remove(data_dir, number)
-        });
+        // Update the roster first, so that a failed removal is retried at the next start instead of in every iteration.
+        let erased = block_in_place(|| data_dir::remove(data_dir, number, || self.roster.remove(number)));
         match erased {
             Ok(()) => info!(number, "erased data of deleted keyspace"),
             Err(error) => warn!(number, %error, "failed to erase data of deleted keyspace"),

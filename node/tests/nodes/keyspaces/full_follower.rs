@@ -84,12 +84,9 @@ async fn a_request_is_not_denied_because_of_an_auth_change_that_the_node_has_mis
     cluster.until("the error names the disk", is_retriable).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_purge_frees_the_disk_of_a_node_that_cannot_apply_it() {
-    let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
-        return;
-    };
-    let cluster = start(3, &disk, "").await;
+/// Purges a keyspace of 16 MiB while the third node has `free_bytes`, and waits until that node has erased it.
+async fn purge_on_full_disk(disk: &mut FaultyDisk, free_bytes: u64) -> Cluster {
+    let cluster = start(3, disk, "").await;
     save(&cluster, 16).await;
     run_ok(&cluster, &words("snapshot restore full.snap --keyspace orders")).await;
     run_ok(&cluster, &words("keyspace create kept --home region-1")).await;
@@ -102,13 +99,11 @@ async fn a_purge_frees_the_disk_of_a_node_that_cannot_apply_it() {
         (status.store_bytes >= 15 << 20).then_some(())
     };
     cluster.until("the node has the restored data", has_data).await;
-    fill_disk(&cluster, &mut disk).await;
-    // The node may still delete files of the restore. Its disk must stay full, or it would apply the purge.
-    leave_free(&mut disk, FREE_BYTES - (20 << 20));
+    fill_disk(&cluster, disk).await;
+    leave_free(disk, free_bytes);
 
     run_until(&cluster, &["keyspace", "delete", "orders"], "is deleted;").await;
     run_until(&cluster, &["keyspace", "purge", "orders"], "is purged").await;
-    put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
     let is_erased = async || (!keyspaces.join("1").exists()).then_some(());
     cluster.until("the directory is erased", is_erased).await;
     let is_logged = async || {
@@ -117,6 +112,33 @@ async fn a_purge_frees_the_disk_of_a_node_that_cannot_apply_it() {
     };
     cluster.until("the erasure is logged", is_logged).await;
     assert!(keyspaces.join("2").exists());
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_frees_the_disk_of_a_node_that_cannot_apply_it() {
+    let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
+        return;
+    };
+    // The node may still delete files of the restore. Its disk must stay full, or it would apply the purge.
+    let cluster = purge_on_full_disk(&mut disk, FREE_BYTES - (20 << 20)).await;
+    put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_frees_space_on_a_node_that_has_used_most_of_its_reserve() {
+    let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
+        return;
+    };
+    let cluster = purge_on_full_disk(&mut disk, RESERVE_BYTES / 4).await;
+    let full = &cluster.members[2];
+    let has_freed = async || (full.status().await?.disk.free_bytes >= RESERVE_BYTES / 4 + (12 << 20)).then_some(());
+    cluster.until("the space of the keyspace is free", has_freed).await;
+    // The state and the journal of the keyspace are smaller than the missing part of the reserve.
+    assert!(!has_enough(full).await);
+
+    leave_free(&mut disk, 1 << 30);
+    put_with_retry(&cluster, full.clients, put("k", "v")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
