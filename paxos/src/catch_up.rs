@@ -3,8 +3,8 @@
 //! A node prefers a peer that has supplied slots which another peer lacked, and then the nearest peer. A leader
 //! that was just replaced is asked last. The current leader counts as a peer even if no known configuration
 //! contains it. During an election, peers that have reported the missing slots come first, because others may have
-//! failed with the leader. Log entries are cheaper than a snapshot, so the node requests a snapshot only when all responses are
-//! `Trimmed` and the other peers have ignored two requests.
+//! failed with the leader. Log entries are cheaper than a snapshot, so the node requests a snapshot only when all
+//! responses are `Trimmed` and the other peers have ignored two requests.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -57,7 +57,7 @@ pub(crate) struct CatchUp {
     since: Slot,
     /// A node that knows of later slots. It may be a member that this node does not know yet.
     ahead_peer: Option<MemberId>,
-    /// The peers whose responses to this node's pre-vote or `Prepare` reported a longer chosen prefix, with that prefix.
+    /// The peers whose responses to this node's pre-vote or `Prepare` reported a longer chosen prefix, and its end.
     responders: BTreeMap<MemberId, Slot>,
     /// How many times the size of a request is currently halved. On a slow link, a large response arrives too late and
     /// delays the next one.
@@ -177,8 +177,8 @@ impl Replica {
         self.fetch();
     }
 
-    /// E17: records the chosen prefix in a response to this node's pre-vote or `Prepare`. A candidate cannot lead without
-    /// those slots (L7), so it does not wait for a peer that may have failed.
+    /// E17: records the chosen prefix in a response to this node's pre-vote or `Prepare`. A candidate cannot lead
+    /// without those slots (L7), so it does not wait for a peer that may have failed.
     pub(crate) fn on_election_response(&mut self, from: MemberId, chosen: Slot) {
         self.cx.log.raise_known(chosen);
         if chosen <= self.cx.log.chosen() || !self.seeks_leadership() || mutated(Mutant::LostLeaderAwaited) {

@@ -368,8 +368,8 @@ impl Replica {
         self.on_failure_hint(node, FailureHint::HostSilent, min_reluctance);
     }
 
-    /// E17: returns whether, since the last call, a peer has reported this node as failed while it was a healthy leader.
-    /// That is how a leader learns of a short outage, after which the driver should withhold
+    /// E17: returns whether, since the last call, a peer has reported this node as failed while it was a healthy
+    /// leader. That is how a leader learns of a short outage, after which the driver should withhold
     /// [`Input::HostSilent`](crate::effect::Input::HostSilent) for a while.
     pub fn take_false_failure_report(&mut self) -> bool {
         self.election.failover.take_false_report()
