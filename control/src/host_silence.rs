@@ -39,6 +39,11 @@ pub enum HostProbeState {
     NoDirectPath,
     /// The settings disable the probes.
     Off,
+    /// No probe of this leader has given a result.
+    Pending,
+    /// A state that only a newer build knows.
+    #[serde(other)]
+    Other,
 }
 
 /// The waits of the probes, which are proportional to the election timeout.

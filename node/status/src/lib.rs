@@ -9,7 +9,6 @@ pub mod capacity;
 mod connection_error;
 mod drain;
 mod goal;
-mod host_probe;
 mod initial_sync;
 mod keyspace;
 mod memory;
@@ -34,9 +33,9 @@ pub use abstention::{members_where, short_of_votes};
 pub use backup::BackupStatus;
 pub use connection_error::ConnectionErrorStatus;
 pub use control::abstention::Abstention;
+pub use control::host_silence::HostProbeState;
 pub use drain::DrainResult;
 pub use goal::{GoalChangeStatus, GoalStatus};
-pub use host_probe::HostProbeStatus;
 pub use initial_sync::InitialSync;
 pub use keyspace::{KeyspaceStatus, PlacementStatus};
 pub use memory::MemoryStatus;
@@ -89,7 +88,7 @@ pub struct NodeStatus {
     /// At a follower: whether its host probes would detect the loss of the leader's machine. Older versions do not
     /// report it.
     #[serde(default)]
-    pub host_probe: Option<HostProbeStatus>,
+    pub host_probe: Option<HostProbeState>,
     /// R3: whether this node leads, and may propose under its newest configuration.
     #[serde(skip)]
     pub is_newest_open: bool,

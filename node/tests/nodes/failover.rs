@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorum::NodeId;
-use status::{HostProbeStatus, NodeStatus};
+use status::{HostProbeState, NodeStatus};
 use tokio::net::UdpSocket;
 
 use crate::support::admin::{run_ok, run_until};
@@ -110,7 +110,7 @@ async fn the_status_says_whether_host_probes_are_armed() {
         .arguments
         .push("--set=peers.host_probes=false".to_owned());
     start_with_first_as_leader(&mut cluster).await;
-    for (index, state, gauge) in [(1, HostProbeStatus::Armed, 1.0), (2, HostProbeStatus::Off, 0.0)] {
+    for (index, state, gauge) in [(1, HostProbeState::Armed, 1.0), (2, HostProbeState::Off, 0.0)] {
         let has_state = |status: &NodeStatus| status.host_probe == Some(state);
         cluster.await_status(index, "the state of the probes", has_state).await;
         assert_eq!(cluster.members[index].metric_sum(ARMED).await, gauge);

@@ -197,11 +197,12 @@ impl Transport {
         self.shared.failure_watchers.subscribe()
     }
 
-    /// Returns whether the silence of a peer's host would be reported. Returns `None` if no watch selects the peer, or
-    /// no probe has given a result.
-    pub fn host_probe_state(&self, peer: NodeId) -> Option<HostProbeState> {
-        let link = self.shared.link(peer)?;
-        HostMonitor::new(&link, &self.shared).state()
+    /// Returns whether the silence of a peer's host would be reported. The state is pending if no watch selects the
+    /// peer, or no probe has given a result.
+    pub fn host_probe_state(&self, peer: NodeId) -> HostProbeState {
+        let link = self.shared.link(peer);
+        let state = link.and_then(|link| HostMonitor::new(&link, &self.shared).state());
+        state.unwrap_or(HostProbeState::Pending)
     }
 
     /// Suspends the reports of silent hosts, because a peer has reported this node as failed while it was running.

@@ -6,7 +6,7 @@ use client::survey::admin::keyspace_of;
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::keyspaces::KeyspaceSummary;
 use quorum::{Member, NodeId};
-use status::{HostProbeStatus, NodeStatus, Role};
+use status::{HostProbeState, NodeStatus, Role};
 
 /// What the command knows about the host probes of a possible successor.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,13 +20,13 @@ enum Probes {
 impl Probes {
     fn of(follower: &NodeStatus) -> Probes {
         Probes::Ineffective(match follower.host_probe {
-            Some(HostProbeStatus::Armed) => return Probes::Armed,
-            Some(HostProbeStatus::Pending | HostProbeStatus::Other) => return Probes::Unknown,
-            Some(HostProbeStatus::Blocked) => "TCP to its peer port is blocked from",
-            Some(HostProbeStatus::Intercepted) => "a proxy answers the host probes of",
-            Some(HostProbeStatus::Suspended) => "after a short outage, host probes are suspended on",
-            Some(HostProbeStatus::NoDirectPath) => "there is no direct path to it from",
-            Some(HostProbeStatus::Off) => "host probes are off on",
+            Some(HostProbeState::Armed) => return Probes::Armed,
+            Some(HostProbeState::Pending | HostProbeState::Other) => return Probes::Unknown,
+            Some(HostProbeState::Blocked) => "TCP to its peer port is blocked from",
+            Some(HostProbeState::Intercepted) => "a proxy answers the host probes of",
+            Some(HostProbeState::Suspended) => "after a short outage, host probes are suspended on",
+            Some(HostProbeState::NoDirectPath) => "there is no direct path to it from",
+            Some(HostProbeState::Off) => "host probes are off on",
             None => "an older version runs on",
         })
     }
@@ -99,7 +99,7 @@ fn successor_probes(live: &ClusterStatus, leader: NodeId, member: &Member) -> Op
 
 #[cfg(test)]
 mod tests {
-    use HostProbeStatus::{Armed, Blocked, Intercepted, NoDirectPath, Off, Pending, Suspended};
+    use HostProbeState::{Armed, Blocked, Intercepted, NoDirectPath, Off, Pending, Suspended};
     use quorum::Proposal;
     use serde_json::json;
     use status::{Abstention, ConfigurationStatus, MemberStatus};
@@ -109,7 +109,7 @@ mod tests {
     const LOSS: &str = "would detect the loss of the leader's machine";
 
     /// Returns the statuses of the leader n1, and of one follower for each state.
-    fn cluster(states: &[Option<HostProbeStatus>]) -> Vec<NodeStatus> {
+    fn cluster(states: &[Option<HostProbeState>]) -> Vec<NodeStatus> {
         let nodes = 1..=states.len() + 1;
         let members = Vec::from_iter(nodes.map(|node| {
             let name = format!("n{node}");
@@ -122,7 +122,7 @@ mod tests {
             connected: true,
             ..MemberStatus::default()
         };
-        let status = |(member, state): (&Member, &Option<HostProbeStatus>)| NodeStatus {
+        let status = |(member, state): (&Member, &Option<HostProbeState>)| NodeStatus {
             node: member.node,
             role: if member.node == NodeId(1) {
                 Role::Leader

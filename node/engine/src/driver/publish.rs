@@ -12,9 +12,9 @@ use paxos::{DiskSpace, MemberId, MemberProgress, Replica, ReplicaRole};
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem as _};
 use settings::Settings;
 use status::{
-    Abstention, CORRUPT, ConfigurationStatus, ConnectionErrorStatus, DiskStatus, HostProbeStatus, InitialSync,
-    MemberStatus, MigrationStatus, NO_SPACE, NoReadLeaseReason, NodeStatus, QueueLengths, ReadsStatus, RejectionStatus,
-    Role, short_of_votes,
+    Abstention, CORRUPT, ConfigurationStatus, ConnectionErrorStatus, DiskStatus, InitialSync, MemberStatus,
+    MigrationStatus, NO_SPACE, NoReadLeaseReason, NodeStatus, QueueLengths, ReadsStatus, RejectionStatus, Role,
+    short_of_votes,
 };
 use storage::machine::{Alarm, Alarms, CopyProgress, Reader};
 use storage::memory::MemoryBudget;
@@ -121,7 +121,7 @@ impl StatusPublisher {
             ballot: ballot.to_string(),
             ballot_round: ballot.round,
             healthy: status.healthy,
-            host_probe: (role == Role::Follower).then(|| host_probe(transport, ballot.leader)),
+            host_probe: (role == Role::Follower).then(|| transport.host_probe_state(ballot.leader)),
             is_newest_open: status.opened == Some(status.configurations.newest().epoch()),
             short_of_votes: stalled || self.is_short_of_votes(&status, &abstaining, transport),
             stalled,
@@ -446,11 +446,6 @@ impl StatusPublisher {
         !abstaining.is_empty()
             && (is_short(configurations.of(status.chosen.next())) || is_short(configurations.newest()))
     }
-}
-
-fn host_probe(transport: &Transport, leader: NodeId) -> HostProbeStatus {
-    let state = transport.host_probe_state(leader);
-    state.map_or(HostProbeStatus::Pending, HostProbeStatus::from)
 }
 
 /// U10: returns whether the other members reject this node's certificate as revoked.
