@@ -185,6 +185,13 @@ impl Replica {
             return;
         }
 
+        // The peer may have lacked the slot when it was asked. Only its first report makes it eligible again, so that
+        // repeated pre-votes cannot postpone a snapshot (C3).
+        let has_trimmed = self.catch_up.trimmed.iter().any(|(peer, _)| *peer == from);
+        if !has_trimmed && !self.has_reported_next_slot(from) {
+            self.catch_up.tried.retain(|peer| *peer != from);
+        }
+
         self.catch_up.responders.insert(from, chosen);
         let awaits_other_peer = self
             .catch_up

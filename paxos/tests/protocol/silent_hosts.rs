@@ -322,3 +322,17 @@ fn a_candidate_does_not_wait_for_slots_from_the_lost_leader() {
         });
     }
 }
+
+#[test]
+fn a_candidate_asks_a_peer_again_that_has_learned_the_missing_slot_since() {
+    for hint in ["host-silent 2 1", "port-closed 2 1"] {
+        let mut cluster = start("3 majority", "measure 2 1 20ms; measure 2 3 2ms; quietly elect 1");
+        // Node 2 misses the `Accept`, and asks node 3 before the `Commit` arrives there.
+        play(&mut cluster, "propose 1 x; drop 1->2; deliver 1->3; deliver 3->1");
+        let transcript = play(&mut cluster, "deliver 1->2; tick 2 30ms; deliver 2->3; deliver 3->2");
+        assert!(transcript.ends_with("2 sends Fetch slots 17 to 17 -> 1"));
+        play(&mut cluster, "deliver 1->3");
+        let (successor, millis) = fail_over(&mut cluster, &[(0, hint)]);
+        assert!(successor == 2 && millis <= 250, "{hint}: {successor} after {millis} ms");
+    }
+}
