@@ -87,6 +87,11 @@ impl CatchUp {
         };
     }
 
+    /// E17: forgets the responses to an election that has ended. Their senders may fail before the next one.
+    pub(crate) fn forget_responders(&mut self) {
+        self.responders.clear();
+    }
+
     /// Remembers the sender of a pre-vote as a peer to fetch from, if its chosen prefix is ahead of this node's.
     pub(crate) fn record_ahead_peer(&mut self, cx: &Context, node: MemberId, chosen: Slot) {
         if chosen > cx.log.chosen() {

@@ -487,6 +487,7 @@ impl Replica {
         }
 
         self.role = Role::Follower;
+        self.catch_up.forget_responders();
         self.election.failures = 0;
         self.election.leader_heard_at = Some(self.cx.now);
         self.election.timeout_at = self.election.failover.on_leader_heard(&self.cx, ballot);

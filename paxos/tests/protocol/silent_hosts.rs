@@ -336,3 +336,16 @@ fn a_candidate_asks_a_peer_again_that_has_learned_the_missing_slot_since() {
         assert!(successor == 2 && millis <= 250, "{hint}: {successor} after {millis} ms");
     }
 }
+
+#[test]
+fn a_response_to_an_earlier_pre_vote_does_not_keep_a_candidate_waiting() {
+    let mut cluster = start("3 majority", "measure 2 1 2ms; measure 2 3 20ms; quietly elect 1");
+    // The leader denies a pre-vote that is due to a false hint, and is heard again.
+    play(&mut cluster, "cut 1->2; propose 1 x; deliver; host-silent 2 1");
+    pass(&mut cluster, 140);
+    play(&mut cluster, "heal 1->2; tick 2 10ms; deliver 2->1; deliver 1->2");
+    play(&mut cluster, "tick 1 100ms; deliver 1->*");
+    assert_eq!(status(&mut cluster, 2).standing, ReplicaRole::Follower);
+    let (successor, millis) = fail_over(&mut cluster, &[(0, "host-silent 2 1")]);
+    assert!(successor == 2 && millis <= 250, "{successor} after {millis} ms");
+}
