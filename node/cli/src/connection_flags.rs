@@ -41,11 +41,18 @@ pub(crate) fn accept_token_file(command: Command) -> Command {
 
 /// Returns the value of `--timeout` if the command line has that flag, before or after any subcommand.
 pub(crate) fn explicit_timeout(matches: &ArgMatches) -> Option<Duration> {
-    let inner = matches.subcommand().and_then(|(_, inner)| explicit_timeout(inner));
-    inner.or_else(|| {
-        let timeout = *matches.try_get_one("timeout").ok()??;
-        (matches.value_source("timeout") == Some(ValueSource::CommandLine)).then_some(timeout)
-    })
+    let explicit = |id: &str| {
+        let timeout: Duration = *matches.try_get_one(id).ok()??;
+        (matches.value_source(id) == Some(ValueSource::CommandLine)).then_some(timeout)
+    };
+    let inner = match matches.subcommand() {
+        // Their flag does not apply to connecting.
+        Some(("bench" | "drain", _)) => return None,
+        subcommand => subcommand.and_then(|(_, inner)| explicit_timeout(inner)),
+    };
+    // `migrate` may have longer timeouts for the old etcd.
+    let for_etcd = explicit("command_timeout").max(explicit("dial_timeout"));
+    inner.or_else(|| Some(explicit("timeout")?.max(for_etcd.unwrap_or_default())))
 }
 
 /// Returns the comma-separated endpoints in a variable, unless it is unset or empty. This is for commands that can use

@@ -111,5 +111,11 @@ fn a_timeout_is_explicit_only_if_the_command_line_has_it() {
         let line = format!("{line} --timeout 2s");
         assert_eq!(timeout(&line), Some(Duration::from_secs(2)), "{line}");
     }
-    assert_eq!(timeout("dev"), None);
+    for line in ["dev", "drain --timeout 2s", "bench put --timeout 2s"] {
+        assert_eq!(timeout(line), None, "{line}");
+    }
+    for flag in ["--dial-timeout", "--command-timeout"] {
+        let line = format!("migrate etcd:2379 --keyspace orders --timeout 2s {flag} 10s");
+        assert_eq!(timeout(&line), Some(Duration::from_secs(10)), "{line}");
+    }
 }
