@@ -4,9 +4,9 @@
 //! overdue, the follower sends [`PROBES`] probes that the kernel answers. If none is answered, the host is *silent*.
 //!
 //! A short network outage looks the same, and the election timeout would have tolerated it. After such an outage, a
-//! node [suspends](Suspension) its reports about all hosts, so that it starts at most one election while a link flaps.
-//! It keeps probing, and each further short outage renews the suspension. A leader probes no host: it learns of a short
-//! outage when a peer reports it as failed.
+//! node [suspends](Suspension) its reports about all hosts, so that a flapping link does not cause an election each
+//! time. It keeps probing, and each further short outage renews the suspension. A leader probes no host: it learns of a
+//! short outage when a peer reports it as failed.
 
 use std::time::Duration;
 
