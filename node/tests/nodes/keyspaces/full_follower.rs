@@ -1,9 +1,11 @@
 //! One of three nodes has a full disk, and the others commit without it.
 
+use base::space::resume_threshold;
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::{AuthDisableRequest, DeleteRangeRequest, RangeRequest};
 use quorum::NodeId;
 use status::{Abstention, NodeStatus};
+use storage::Store;
 use tonic::{Code, Request};
 
 use super::space::{RESERVE_BYTES, has_enough, leave_free, save, start};
@@ -21,6 +23,11 @@ const FREE_BYTES: u64 = RESERVE_BYTES - (1 << 20);
 async fn fill_disk(cluster: &Cluster, disk: &mut FaultyDisk) {
     cluster.await_agreement().await;
     leave_free(disk, FREE_BYTES);
+    miss_write(cluster).await;
+}
+
+/// Waits until the third node has found its disk full, and commits a write that it misses.
+async fn miss_write(cluster: &Cluster) {
     let is_full = async || (!has_enough(&cluster.members[2]).await).then_some(());
     cluster.until("the disk is full", is_full).await;
     cluster.leader_among(&[0, 1]).await;
@@ -84,8 +91,9 @@ async fn a_request_is_not_denied_because_of_an_auth_change_that_the_node_has_mis
     cluster.until("the error names the disk", is_retriable).await;
 }
 
-/// Purges a keyspace of 16 MiB while the third node has `free_bytes`, and waits until that node has erased it.
-async fn purge_on_full_disk(disk: &mut FaultyDisk, free_bytes: u64) -> Cluster {
+/// Purges a keyspace of 16 MiB while the third node's disk is full, and waits until that node has erased it.
+/// `free_bytes` returns the free space to leave, given the size of the keyspace's directory.
+async fn purge_on_full_disk(disk: &mut FaultyDisk, free_bytes: fn(u64) -> u64) -> Cluster {
     let cluster = start(3, disk, "").await;
     save(&cluster, 16).await;
     run_ok(&cluster, &words("snapshot restore full.snap --keyspace orders")).await;
@@ -99,8 +107,15 @@ async fn purge_on_full_disk(disk: &mut FaultyDisk, free_bytes: u64) -> Cluster {
         (status.store_bytes >= 15 << 20).then_some(())
     };
     cluster.until("the node has the restored data", has_data).await;
-    fill_disk(&cluster, disk).await;
-    leave_free(disk, free_bytes);
+    cluster.await_agreement().await;
+    // The journal has a second copy of the data until the node trims it, which can happen at any time.
+    let size = || Store::directory_bytes(&keyspaces.join("1")).ok();
+    let is_set = (0..100).filter_map(|_| size()).any(|bytes| {
+        leave_free(disk, free_bytes(bytes));
+        size() == Some(bytes)
+    });
+    assert!(is_set, "the size of the directory keeps changing");
+    miss_write(&cluster).await;
 
     run_until(&cluster, &["keyspace", "delete", "orders"], "is deleted;").await;
     run_until(&cluster, &["keyspace", "purge", "orders"], "is purged").await;
@@ -120,8 +135,9 @@ async fn a_purge_frees_the_disk_of_a_node_that_cannot_apply_it() {
     let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
         return;
     };
-    // The node may still delete files of the restore. Its disk must stay full, or it would apply the purge.
-    let cluster = purge_on_full_disk(&mut disk, FREE_BYTES - (20 << 20)).await;
+    // The node resumes once all but 4 MiB of the directory are gone, which trimming alone does not achieve.
+    let free_bytes = |size| resume_threshold(RESERVE_BYTES) + (4 << 20) - size;
+    let cluster = purge_on_full_disk(&mut disk, free_bytes).await;
     put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
 }
 
@@ -130,7 +146,7 @@ async fn a_purge_frees_space_on_a_node_that_has_used_most_of_its_reserve() {
     let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
         return;
     };
-    let cluster = purge_on_full_disk(&mut disk, RESERVE_BYTES / 4).await;
+    let cluster = purge_on_full_disk(&mut disk, |_| RESERVE_BYTES / 4).await;
     let full = &cluster.members[2];
     let has_freed = async || (full.status().await?.disk.free_bytes >= RESERVE_BYTES / 4 + (12 << 20)).then_some(());
     cluster.until("the space of the keyspace is free", has_freed).await;
