@@ -10,6 +10,7 @@
 //! is making progress.
 
 mod failover;
+mod false_report;
 mod pre_vote;
 
 use alloc::boxed::Box;
@@ -18,6 +19,7 @@ use core::time::Duration;
 use quorum::{NodeId, Phase};
 
 use self::failover::{Failover, FailureHint};
+use self::false_report::FalseReports;
 use self::pre_vote::PreVote;
 use crate::ballot::{Ballot, Slot};
 use crate::candidacy::Candidacy;
@@ -103,6 +105,7 @@ pub(crate) struct Election {
     highest: Ballot,
     /// E8, E9, E17: the timing of the first attempt after the leader has fallen silent.
     failover: Failover,
+    false_reports: FalseReports,
 }
 
 impl Election {
@@ -368,13 +371,6 @@ impl Replica {
         self.on_failure_hint(node, FailureHint::HostSilent, min_reluctance);
     }
 
-    /// E17: returns whether, since the last call, a peer has reported this node as failed while it was a healthy
-    /// leader. That is how a leader learns of a short outage, after which the driver should withhold
-    /// [`Input::HostSilent`](crate::effect::Input::HostSilent) for a while.
-    pub fn take_false_failure_report(&mut self) -> bool {
-        self.election.failover.take_false_report()
-    }
-
     fn on_failure_hint(&mut self, node: NodeId, hint: FailureHint, min_reluctance: u32) {
         if matches!(self.role, Role::Follower)
             && self.can_campaign()
@@ -450,6 +446,7 @@ impl Replica {
     }
 
     pub(crate) fn become_follower(&mut self) {
+        self.remember_followers();
         if let Role::Leader(leading) = core::mem::replace(&mut self.role, Role::Follower) {
             self.end_term(*leading);
         } else {

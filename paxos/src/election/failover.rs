@@ -58,8 +58,6 @@ pub(super) struct Failover {
     min_reluctance: u32,
     /// E9: closed ports are ignored until this time.
     ignores_closed_ports_until: Time,
-    /// E17: whether a peer has reported this node as failed while it led, and the driver has not been told yet.
-    is_falsely_reported: bool,
 }
 
 /// This state affects only durations, which are all zero in the model checker.
@@ -226,15 +224,6 @@ impl Failover {
         self.has_yielded &= !self.has_hint(FailureHint::HostSilent);
         self.discard_hint(cx);
         self.deadline(cx).max(cx.now)
-    }
-
-    /// E17: records that this node, a healthy leader, has received a pre-vote that is due to a hint.
-    pub(super) fn record_false_report(&mut self) {
-        self.is_falsely_reported = true;
-    }
-
-    pub(super) fn take_false_report(&mut self) -> bool {
-        core::mem::take(&mut self.is_falsely_reported)
     }
 
     /// Ends the first attempt. Until a leader is heard from again, all waits are random (E2).

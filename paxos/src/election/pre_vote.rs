@@ -137,8 +137,8 @@ impl Replica {
             return self.on_transfer_pre_vote(from, request.attempt, request.chosen);
         }
 
-        if request.reports_closed_port() && self.is_healthy_leader_of(from) {
-            self.election.failover.record_false_report();
+        if request.reports_closed_port() {
+            self.on_failure_report(from);
         }
 
         // The request carries the sender's chosen prefix, so a node without a leader still finds out that it is behind.
@@ -185,13 +185,6 @@ impl Replica {
                 others: self.watermarks.all_remembered(&self.cx),
             }),
         );
-    }
-
-    /// E17: returns whether a hint of `member` concerns this node, rather than a predecessor, and is false.
-    fn is_healthy_leader_of(&self, member: MemberId) -> bool {
-        let leading = self.role.leading().filter(|leading| leading.is_healthy());
-        let follower = leading.and_then(|leading| leading.followers.get(member));
-        follower.is_some_and(|follower| follower.has_answered(1))
     }
 
     /// E1, E9: returns whether this node is neither a healthy leader nor a candidate, and has not heard from one for

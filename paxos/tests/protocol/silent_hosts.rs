@@ -131,6 +131,31 @@ fn a_leader_learns_once_that_a_follower_has_reported_it() {
 }
 
 #[test]
+fn a_deposed_leader_learns_of_a_report_that_the_new_ballot_has_overtaken() {
+    let mut cluster = three_nodes();
+    play(&mut cluster, "host-silent 2 1; tick 3 250ms; tick 2 170ms; tick 2 80ms");
+    for _ in 0..3 {
+        play(&mut cluster, "deliver 2->3; deliver 3->2");
+    }
+    assert_eq!(status(&mut cluster, 3).promised.leader.0, 2);
+    play(&mut cluster, "tick 1 250ms; deliver 1->3; deliver 3->1");
+    assert_eq!(status(&mut cluster, 1).standing, ReplicaRole::Follower);
+    assert!(!is_falsely_reported(&mut cluster, 1));
+    play(&mut cluster, "deliver 2->1");
+    assert!(is_falsely_reported(&mut cluster, 1));
+}
+
+#[test]
+fn a_leader_that_has_transferred_is_not_affected_by_reports_of_its_successor() {
+    let mut cluster = three_nodes();
+    play(&mut cluster, "hand-over 1 2; deliver; run 100ms 1 1000");
+    assert_eq!(status(&mut cluster, 2).standing, ReplicaRole::Leading);
+    let transcript = play(&mut cluster, "crash 2; host-silent 3 2; tick 3 250ms; deliver");
+    assert!(transcript.contains("3 starts a pre-vote"));
+    assert!(!is_falsely_reported(&mut cluster, 1));
+}
+
+#[test]
 fn a_successor_is_not_affected_by_late_reports_of_its_predecessor() {
     let mut cluster = three_regions();
     let schedule = [(0, "cut *->5; cut 5->*"), (PROBES_FAIL, "host-silent 2 1")];
