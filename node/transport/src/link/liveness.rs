@@ -18,11 +18,17 @@ const PING_AFTER: Duration = Duration::from_millis(200);
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The longest round trip that this timeout allows for, so that congestion cannot hide a later failure.
 const MAX_ROUND_TRIP: Duration = Duration::from_secs(2);
+/// The longest time for which a peer delays an acknowledgement.
+pub(crate) const MAX_ACK_DELAY: Duration = Duration::from_millis(25);
 
 /// Returns a value that changes whenever a new packet is acknowledged: the smoothed round trip in nanoseconds. The
 /// number of ACK frames is no such value, because a peer that receives nothing repeats its old ones.
-pub(super) fn ack_marker(connection: &Connection) -> u128 {
+pub(crate) fn ack_marker(connection: &Connection) -> u128 {
     connection.rtt().as_nanos()
+}
+
+pub(super) fn send_ping(connection: &Connection) {
+    let _ = connection.send_datagram(Bytes::new());
 }
 
 /// Returns once the path has failed.
@@ -39,7 +45,7 @@ pub(super) async fn wait_for_silence(outbound: &OutboundConnection) {
         } else if silence >= SILENCE_TIMEOUT + round_trip {
             return;
         } else if silence >= PING_AFTER {
-            let _ = connection.send_datagram(Bytes::new());
+            send_ping(connection);
         }
     }
 }
@@ -48,7 +54,7 @@ pub(super) async fn wait_for_silence(outbound: &OutboundConnection) {
 pub(super) async fn wait_for_ack(connection: &Connection) {
     let acks = ack_marker(connection);
     while ack_marker(connection) == acks {
-        let _ = connection.send_datagram(Bytes::new());
+        send_ping(connection);
         sleep(CHECK_INTERVAL).await;
     }
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join;
 use quorum::NodeId;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-use super::liveness::ack_marker;
+use super::liveness::{MAX_ACK_DELAY, ack_marker, send_ping};
 use super::{MAX_DIAL_TIMEOUT, OutboundConnection, PeerLink};
 use crate::LinkState;
 use crate::detour::choice::{Candidate, choose, predict_round_trip};
@@ -51,8 +52,15 @@ impl PeerLink {
                     sleep(CHOICE_INTERVAL).await;
                 }
             };
+            // After an outage, the forwarder's link may have recovered only a moment before the direct path is tested.
+            let direct_test = async {
+                if let Some(direct) = direct {
+                    send_ping(&direct.connection);
+                    sleep(direct.connection.stats().path.min_rtt + MAX_ACK_DELAY * 2).await;
+                }
+            };
             let result = tokio::select! {
-                result = self.dial_detour(shared, chosen) => result,
+                (result, ()) = join(self.dial_detour(shared, chosen), direct_test) => result,
                 () = withdrawn => continue,
             };
             match result {
