@@ -517,6 +517,35 @@ async fn a_long_lossy_link_still_delivers_everything_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn control_frames_that_an_outage_has_lost_arrive_without_a_retransmission() {
+    let ca = TestCa::create(CLUSTER);
+    let (relay, one, mut two) = across_a_relay(&ca, Duration::from_millis(100), |_| {}).await;
+    let restored = |two: &TestNode| two.metric("synod_peer_restored_bytes_total", &[("peer", "1")]);
+    let mut next = 0;
+    // One of QUIC's own probes may be the first packet after an outage, so there are several outages.
+    while restored(&two) == 0.0 {
+        assert!(next < 30, "no frame is restored from a copy");
+        // The ordinary parity of these frames is lost with them.
+        relay.set_loss(NodeId(1), NodeId(2), 1.0);
+        let frames = [next, next + 1, next + 2].map(|number| frame(1, 2, TrafficClass::Control, number));
+        for frame in frames.clone() {
+            assert!(one.transport.send(NodeId(2), TrafficClass::Control, frame));
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        relay.set_loss(NodeId(1), NodeId(2), 0.0);
+        let mut received = Vec::new();
+        while received.len() < frames.len() {
+            let inbound = tokio::time::timeout(TEST_TIMEOUT, two.inbound.recv()).await;
+            received.extend(inbound.expect("in time").expect("open").frames);
+        }
+        assert_eq!(received, frames);
+        next += 3;
+    }
+    one.transport.shutdown().await;
+    two.transport.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_one_way_partition_is_detected_and_heals() {
     let ca = TestCa::create(CLUSTER);
     let (relay, one, mut two) = across_a_relay(&ca, Duration::from_millis(2), |settings| {

@@ -49,6 +49,7 @@ use super::{
     writer::write,
 };
 use direct::DirectDialer;
+pub(crate) use liveness::{MAX_ACK_DELAY, ack_marker};
 
 /// The maximum to which the dial timeout grows after repeated failures.
 const MAX_DIAL_TIMEOUT: Duration = Duration::from_secs(6);

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::future::OptionFuture;
 use quinn::{Connection, SendStream};
 use tokio::sync::oneshot;
 
@@ -13,7 +14,7 @@ use super::{
     link::PeerLink,
     metrics::DropReason,
     packing::{FrameCompressor, MIN_RTT_FOR_COMPRESSION},
-    parity::ParityEncoder,
+    parity::{ParityEncoder, TailRepeater},
     port_probe::PortProbe,
     quic::CLOSE_MALFORMED,
     wire::HELLO_LEN,
@@ -40,6 +41,13 @@ pub(super) async fn write(
     let mut encoder = FrameEncoder::default();
     let (mut min_rtt, mut packer) = (Duration::MAX, None);
     let mut cover = ParityEncoder::new(connection.clone(), class, link.metrics.clone(), HELLO_LEN as u64);
+    let mut repeater =
+        (class == TrafficClass::Control).then(|| TailRepeater::new(connection.clone(), HELLO_LEN as u64));
+    let probe_if_silent = || {
+        if let Some(probe) = &probe {
+            probe.before_write(link.metrics.total_received(), || connection.rtt());
+        }
+    };
     loop {
         // This comes first, because the writer of a failed connection may have emptied the queue. A detour needs no
         // report of a loss, because it retransmits its own packets.
@@ -52,6 +60,12 @@ pub(super) async fn write(
             more = queue.drain(&mut batch, WRITE_BYTES) => if !more { break },
             () = cover.due() => {
                 cover.send();
+                continue;
+            }
+            Some(copy) = OptionFuture::from(repeater.as_mut().map(TailRepeater::next_copy)) => {
+                probe_if_silent();
+                // Errors are ignored, because QUIC retransmits the stream anyway.
+                let _ = connection.send_datagram(copy);
                 continue;
             }
         }
@@ -77,10 +91,12 @@ pub(super) async fn write(
         }
         let chunks = encoder.chunks();
         let bytes: usize = chunks.iter().map(Bytes::len).sum();
-        if let Some(probe) = &probe {
-            probe.before_write(link.metrics.total_received(), || connection.rtt());
-        }
+        probe_if_silent();
         cover.before_write(chunks);
+        repeater.take_if(|_| !TailRepeater::is_needed(min_rtt));
+        if let Some(repeater) = &mut repeater {
+            repeater.before_write(chunks);
+        }
         if stream.write_all_chunks(chunks).await.is_err() {
             // Either the connection has already closed, or the peer has stopped this stream. The connection is useless
             // without the stream, so close it.

@@ -9,6 +9,7 @@
 //! | file | content |
 //! |---|---|
 //! | `encoder` | the sender: how much parity to send, and when |
+//! | `tail` | the sender: copies of unacknowledged control frames during an outage |
 //! | `block` | the Reed-Solomon code and the datagram format |
 //! | `field` | the finite field arithmetic |
 //! | `incoming` | the receiver's stream |
@@ -23,6 +24,8 @@ pub(super) mod fuzz;
 mod incoming;
 mod reassembly;
 mod sparse_buffer;
+mod tail;
 
 pub(super) use encoder::ParityEncoder;
 pub(super) use incoming::RecoveringStream;
+pub(super) use tail::TailRepeater;
