@@ -126,6 +126,7 @@ impl Election {
     pub(crate) fn record_campaign(&mut self, cx: &Context, ballot: Ballot) {
         self.first_own_ballot.get_or_insert(ballot);
         self.failover.on_leader_replaced(cx, ballot.leader);
+        self.false_reports.on_new_leader(cx, ballot.leader);
         self.highest = ballot;
     }
 
@@ -411,6 +412,7 @@ impl Replica {
     pub(crate) fn observe(&mut self, ballot: Ballot) {
         self.election.highest = self.election.highest.max(ballot);
         if self.own_ballot().is_some_and(|own| own < ballot) && !mutated(Mutant::HigherBallotIgnored) {
+            self.on_higher_ballot();
             self.step_down(ballot);
         } else if self.election.leader.is_some_and(|leader| leader < ballot) {
             self.election.leader = None;
@@ -469,6 +471,7 @@ impl Replica {
 
         if self.election.leader != Some(ballot) {
             self.election.leader = Some(ballot);
+            self.election.false_reports.on_new_leader(&self.cx, ballot.leader);
             self.cx.event(Event::Following(ballot));
             if let Some(heard) = self.election.leader_heard_at
                 && self.cx.paths.has_loss_after(heard)

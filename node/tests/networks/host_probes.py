@@ -45,6 +45,10 @@ def about_leader(cluster, metric):
     return [cluster.metric(node, f'{metric}{{peer="{LEADER}"}}') for node in FOLLOWERS]
 
 
+def probe_states(cluster):
+    return [status(cluster, node).get("host_probe") for node in FOLLOWERS]
+
+
 def await_armed(cluster):
     until("the probes are armed", lambda: about_leader(cluster, ARMED) == [1, 1])
 
@@ -149,7 +153,7 @@ def frozen_leader_and_short_outages(synod, started):
         until("both followers report the host", lambda: all(about_leader(cluster, REPORTS)))
         until("a follower starts a pre-vote", lambda: count_pre_votes(cluster) > earlier_pre_votes)
     await_log(cluster, "suspending failover by host probes")
-    until("the leader suspends its reports too", lambda: "a peer reported this leader as failed" in cluster.log(LEADER))
+    until("the leader suspends its reports too", lambda: "this leader was reported as failed" in cluster.log(LEADER))
     # The outage may have caused an election, and a host is probed only while it leads.
     cluster.await_writes(*cluster.nodes)
     await_first_leader(cluster)
@@ -159,5 +163,54 @@ def frozen_leader_and_short_outages(synod, started):
     assert_tolerated(cluster, leader_disconnected())
 
 
-CASES = {case.__name__: case for case in (silent_machine, blocked_host_probes, frozen_leader_and_short_outages)}
+def short_outage_with_a_detour(synod, started):
+    """n3 cannot probe n1, so it learns of the outage only from the election that n2 starts."""
+    create_machines(3)
+    failed_link = f"iifname n{LEADER} oifname n3 drop"
+    add_rule(failed_link)
+    cluster = start_cluster(synod, started)
+    until("only n2 is armed", lambda: probe_states(cluster) == ["armed", "no_direct_path"])
+    assert "suspending" not in cluster.log(3)
+    with leader_disconnected():
+        until("n3 follows n2", lambda: status(cluster, 3)["leader"] == 2)
+    await_log(cluster, "suspending failover by host probes")
+    assert about_leader(cluster, REPORTS) == [1, 0]
+
+    print("with a direct path, n3 does not report the next outage", flush=True)
+    sh("nft delete table inet test")
+    await_first_leader(cluster)
+    until("both paths are tested", lambda: probe_states(cluster) == ["suspended"] * 2)
+    assert_tolerated(cluster, leader_disconnected())
+
+    print("the status shows a new detour before the next probe", flush=True)
+    until("both paths are tested", lambda: probe_states(cluster) == ["suspended"] * 2)
+    add_rule(failed_link)
+    until("n3 takes a detour", lambda: cluster.metric(3, f'synod_peer_detour{{peer="{LEADER}"}}') == 1)
+    assert probe_states(cluster)[1] in ("no_direct_path", "pending")
+
+
+def restarted_leader(synod, started):
+    """The report of its closed port was true, so the leader's quick return must not suspend the probes."""
+    create_machines(3)
+    cluster = start_cluster(synod, started)
+    await_armed(cluster)
+    cluster.kill(LEADER)
+    await_failover(cluster)
+    cluster.start(LEADER, settings=[f"timing.election_timeout={TIMEOUT_SECONDS}s"])
+    cluster.await_writes(*cluster.nodes)
+    await_first_leader(cluster)
+    # The followers check for a false report ten times within two election timeouts.
+    time.sleep(TIMEOUT_SECONDS * 2 / 10)
+    until("both paths are tested", lambda: set(probe_states(cluster)) <= {"armed", "suspended"})
+    assert probe_states(cluster) == ["armed"] * 2
+
+
+PLAIN_CASES = (
+    silent_machine,
+    blocked_host_probes,
+    frozen_leader_and_short_outages,
+    short_outage_with_a_detour,
+    restarted_leader,
+)
+CASES = {case.__name__: case for case in PLAIN_CASES}
 CASES |= {f"rejected_host_probes_{ip.__name__}": partial(rejected_host_probes, ip) for ip in (ipv4, ipv6)}

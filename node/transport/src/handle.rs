@@ -205,14 +205,19 @@ impl Transport {
         state.unwrap_or(HostProbeState::Pending)
     }
 
-    /// Suspends the reports of silent hosts, because a peer has reported this node as failed while it was running.
-    pub fn on_false_failure_report(&self) {
-        if let Some(timing) = &self.shared.settings.host_probes
+    /// Suspends the reports of silent hosts if `leader` was falsely reported as failed. That is certain if it is this
+    /// node. Otherwise it shows when the same process of `leader` is heard again shortly.
+    pub fn on_reported_leader(&self, leader: NodeId) {
+        if leader != self.shared.settings.identity.node {
+            if let Some(link) = self.shared.link(leader) {
+                link.host.record_replaced();
+            }
+        } else if let Some(timing) = &self.shared.settings.host_probes
             && let Some(duration) = self.shared.host_suspension.on_short_outage(timing)
         {
             warn!(
                 ?duration,
-                "a peer reported this leader as failed, suspending failover by host probes"
+                "this leader was reported as failed or deposed, suspending failover by host probes"
             );
         }
     }

@@ -248,6 +248,12 @@ impl PeerLink {
         Some(direct.connection.remote_address())
     }
 
+    /// Returns once the link uses a detour.
+    pub(super) async fn wait_for_detour(&self) {
+        let mut status = self.status.subscribe();
+        let _ = status.wait_for(|(state, _)| state.forwarder().is_some()).await;
+    }
+
     /// Returns the route of the outbound connection.
     pub(super) fn route(&self) -> Option<Route> {
         self.outbound.lock().as_ref().map(OutboundConnection::route)
@@ -314,6 +320,7 @@ impl PeerLink {
     /// without waiting for the backoff. An outbound connection to an earlier process of the peer is closed, because
     /// QUIC would notice that it is dead only after the idle timeout.
     pub(super) fn peer_is_alive(&self, incarnation: u64, is_direct: bool) {
+        self.host.record_incarnation(incarnation);
         match &*self.outbound.lock() {
             Some(outbound) if outbound.incarnation != incarnation => {
                 outbound.connection.close(CLOSE_REPLACED, b"the peer has restarted");

@@ -158,6 +158,11 @@ impl Failover {
         self.deadline(cx)
     }
 
+    /// Returns the leader that this node has followed last, unless it has been replaced.
+    pub(super) fn followed_leader(&self) -> Option<NodeId> {
+        self.followed.map(|(ballot, _)| ballot.leader)
+    }
+
     /// Records that `successor` leads or campaigns in place of the leader that this node has followed.
     pub(super) fn on_leader_replaced(&mut self, cx: &Context, successor: NodeId) {
         self.end_first_attempt();

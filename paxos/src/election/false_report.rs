@@ -1,17 +1,24 @@
-//! E17: how a leader learns of a short outage. It probes no host, but its followers' pre-votes report it as failed.
+//! E17: how a node learns of a short outage that its own probes have not seen. A leader probes no host, and a
+//! follower's probes may not be armed. Both still receive the pre-votes that report the leader as failed.
 
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
+use core::time::Duration;
 
+use quorum::{NodeId, Phase};
+
+use crate::context::Context;
 use crate::leader::LeaderState;
 use crate::time::Time;
 use crate::{MemberId, Replica};
 
-/// The false reports about this node.
+/// The reports of a leader's failure that may be false.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FalseReports {
-    /// Whether there is one that the driver has not been told about.
-    is_pending: bool,
+    /// The reported leader that the driver has not been told about.
+    pending: Option<NodeId>,
+    /// The leader that this node followed at the latest report, and the time of that report.
+    latest: Option<(NodeId, Time)>,
     /// When this node was last deposed as a healthy leader, and its followers then. After an outage, the new ballot can
     /// arrive from a third node before the pre-vote that has led to it.
     deposed: Option<(Time, Vec<MemberId>)>,
@@ -22,6 +29,17 @@ impl Hash for FalseReports {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
+impl FalseReports {
+    /// Records that `successor` leads or campaigns. A report that leads to no election may concern only one link.
+    pub(super) fn on_new_leader(&mut self, cx: &Context, successor: NodeId) {
+        if let Some((leader, at)) = self.latest.take_if(|(leader, _)| *leader != successor)
+            && cx.now.since(at) < cx.effective_timeout()
+        {
+            self.pending = Some(leader);
+        }
+    }
+}
+
 /// Returns the members whose hints are false. Those of others may concern a predecessor, or a real failure.
 fn healthy_followers(leading: &LeaderState) -> impl Iterator<Item = MemberId> {
     let is_healthy = leading.is_healthy();
@@ -29,22 +47,47 @@ fn healthy_followers(leading: &LeaderState) -> impl Iterator<Item = MemberId> {
 }
 
 impl Replica {
-    /// E17: returns whether, since the last call, a peer has reported this node as failed while it was a healthy
-    /// leader. That is how a leader learns of a short outage, after which the driver should withhold
-    /// [`Input::HostSilent`](crate::effect::Input::HostSilent) for a while.
-    pub fn take_false_failure_report(&mut self) -> bool {
-        core::mem::take(&mut self.election.false_reports.is_pending)
+    /// E17: returns a leader whose failure was reported since the last call, perhaps because of a short outage. If the
+    /// report is false, the driver should withhold [`Input::HostSilent`](crate::effect::Input::HostSilent) for a while.
+    ///
+    /// - This node is returned if it was reported as a healthy leader, or deposed after a short outage. That report
+    ///   is false.
+    /// - Another node is returned once it has been replaced. That report is false if its process is still running.
+    pub fn take_reported_leader(&mut self) -> Option<NodeId> {
+        self.election.false_reports.pending.take()
     }
 
     /// Handles a pre-vote that is due to a hint.
     pub(super) fn on_failure_report(&mut self, from: MemberId) {
-        let reports = &mut self.election.false_reports;
-        reports.is_pending |= match self.role.leading() {
+        let (reports, now) = (&mut self.election.false_reports, self.cx.now);
+        let concerns_this_node = match self.role.leading() {
             Some(leading) => healthy_followers(leading).any(|follower| follower == from),
             None => reports.deposed.as_ref().is_some_and(|(at, followers)| {
-                self.cx.now.since(*at) < self.cx.options.election_timeout && followers.contains(&from)
+                now.since(*at) < self.cx.options.election_timeout && followers.contains(&from)
             }),
         };
+        if concerns_this_node {
+            reports.pending = Some(self.cx.me().node);
+        } else if let Some(leader) = self.election.failover.followed_leader() {
+            reports.latest = Some((leader, now));
+        }
+    }
+
+    /// Handles a ballot that deposes this node. If its quorum has missed a heartbeat but has not timed out, the
+    /// election was due to a hint. The pre-vote is lost if the outage has replaced its connection.
+    pub(super) fn on_higher_ballot(&mut self) {
+        let Some(leading) = self.role.leading().filter(|_| self.transfer_target().is_none()) else {
+            return;
+        };
+        let has_heard_quorum = |within: Duration| {
+            let heard = (leading.followers)
+                .matching(|follower| follower.has_answered(1) && follower.silent_for(self.cx.now) < within);
+            let heard: Vec<MemberId> = heard.chain([self.cx.me()]).collect();
+            self.cx.have_quorum(Phase::Two, &heard)
+        };
+        if has_heard_quorum(self.cx.effective_timeout()) && !has_heard_quorum(self.cx.heartbeat_interval() * 2) {
+            self.election.false_reports.pending = Some(self.cx.me().node);
+        }
     }
 
     /// Remembers the followers of a leader that is about to step down, unless it has asked for a successor.

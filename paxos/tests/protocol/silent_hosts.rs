@@ -114,9 +114,46 @@ fn the_probes_of_a_distant_node_count_towards_the_wait_for_its_reluctance() {
     }
 }
 
-fn is_falsely_reported(cluster: &mut Cluster, node: u64) -> bool {
+fn reported_leader(cluster: &mut Cluster, node: u64) -> Option<u64> {
     let replica = cluster.node(node).replica.as_mut().expect("the node runs");
-    replica.take_false_failure_report()
+    replica.take_reported_leader().map(|leader| leader.0)
+}
+
+fn is_falsely_reported(cluster: &mut Cluster, node: u64) -> bool {
+    reported_leader(cluster, node) == Some(node)
+}
+
+#[test]
+fn a_follower_learns_of_a_report_once_it_has_led_to_an_election() {
+    let mut cluster = three_nodes();
+    play(&mut cluster, "cut 1->*; host-silent 2 1");
+    pass(&mut cluster, 200);
+    assert_eq!(status(&mut cluster, 2).standing, ReplicaRole::Canvassing);
+    assert_eq!(reported_leader(&mut cluster, 3), None);
+    pass(&mut cluster, 100);
+    assert_eq!([3, 3].map(|node| reported_leader(&mut cluster, node)), [Some(1), None]);
+}
+
+#[test]
+fn a_refuted_report_is_not_blamed_for_a_later_transfer() {
+    let mut cluster = three_nodes();
+    play(&mut cluster, "host-silent 2 1; tick 2 170ms; deliver");
+    assert!(is_falsely_reported(&mut cluster, 1));
+    pass(&mut cluster, 1200);
+    play(&mut cluster, "hand-over 1 2; deliver; run 100ms 1 1000");
+    assert_eq!(status(&mut cluster, 2).standing, ReplicaRole::Leading);
+    assert_eq!([1, 2, 3].map(|node| reported_leader(&mut cluster, node)), [None; 3]);
+}
+
+#[test]
+fn an_election_after_the_timeout_reports_no_leader() {
+    let mut cluster = three_nodes();
+    play(&mut cluster, "cut 1->*; cut *->1");
+    await_successor(&mut cluster);
+    play(&mut cluster, "heal 1->*; heal *->1");
+    pass(&mut cluster, 500);
+    assert_eq!(status(&mut cluster, 1).standing, ReplicaRole::Follower);
+    assert_eq!([1, 2, 3].map(|node| reported_leader(&mut cluster, node)), [None; 3]);
 }
 
 #[test]
@@ -126,23 +163,34 @@ fn a_leader_learns_once_that_a_follower_has_reported_it() {
     assert!(!is_falsely_reported(&mut cluster, 1), "a pre-vote without a hint");
     pass(&mut cluster, 1000);
     play(&mut cluster, "host-silent 2 1; tick 2 170ms; deliver");
-    let reported = [1, 3, 1].map(|node| is_falsely_reported(&mut cluster, node));
-    assert_eq!(reported, [true, false, false]);
+    let reported = [1, 3, 1].map(|node| reported_leader(&mut cluster, node));
+    assert_eq!(reported, [Some(1), None, None]);
 }
 
-#[test]
-fn a_deposed_leader_learns_of_a_report_that_the_new_ballot_has_overtaken() {
+/// Node 2 reports node 1, which learns of the new ballot from node 3 after this time without responses.
+fn depose_before_the_pre_vote_arrives(silence: u64) -> Cluster {
     let mut cluster = three_nodes();
     play(&mut cluster, "host-silent 2 1; tick 3 250ms; tick 2 170ms; tick 2 80ms");
     for _ in 0..3 {
         play(&mut cluster, "deliver 2->3; deliver 3->2");
     }
     assert_eq!(status(&mut cluster, 3).promised.leader.0, 2);
-    play(&mut cluster, "tick 1 250ms; deliver 1->3; deliver 3->1");
+    play(&mut cluster, &format!("tick 1 {silence}ms; deliver 1->3; deliver 3->1"));
     assert_eq!(status(&mut cluster, 1).standing, ReplicaRole::Follower);
+    cluster
+}
+
+#[test]
+fn a_leader_that_is_deposed_without_an_outage_waits_for_the_report() {
+    let mut cluster = depose_before_the_pre_vote_arrives(100);
     assert!(!is_falsely_reported(&mut cluster, 1));
     play(&mut cluster, "deliver 2->1");
     assert!(is_falsely_reported(&mut cluster, 1));
+}
+
+#[test]
+fn a_leader_that_is_deposed_after_a_short_outage_needs_no_report() {
+    assert!(is_falsely_reported(&mut depose_before_the_pre_vote_arrives(250), 1));
 }
 
 #[test]

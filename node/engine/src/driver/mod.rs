@@ -440,8 +440,8 @@ impl Driver {
     }
 
     fn publish(&mut self) {
-        if self.replica.take_false_failure_report() {
-            self.transport.on_false_failure_report();
+        if let Some(leader) = self.replica.take_reported_leader() {
+            self.transport.on_reported_leader(leader);
         }
         let unwritten = self.journal.queued_bytes();
         self.publisher

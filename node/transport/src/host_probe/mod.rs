@@ -20,8 +20,9 @@ use std::{
 
 use base::clock::Clock;
 use control::host_silence::{HostProbeState, PROBES, ProbeTiming, Suspension};
+use futures_util::FutureExt;
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::{sync::Notify, time::sleep};
 use tracing::{info, warn};
 
 use super::{FailureHint, handle::SharedState, link::PeerLink};
@@ -43,6 +44,10 @@ pub(super) struct HostRecord {
     received_at: AtomicU64,
     /// The result of the last test of the path, while the peer is watched.
     path: Mutex<Option<PathTest>>,
+    /// The peer's current process, and when it has replaced an earlier one.
+    incarnation: Mutex<Option<(u64, Option<Instant>)>>,
+    /// Notified when a report of the peer's failure has led to an election.
+    replaced: Notify,
 }
 
 impl Default for HostRecord {
@@ -51,6 +56,8 @@ impl Default for HostRecord {
             created: Instant::now(),
             received_at: AtomicU64::new(0),
             path: Mutex::new(None),
+            incarnation: Mutex::new(None),
+            replaced: Notify::new(),
         }
     }
 }
@@ -59,6 +66,21 @@ impl HostRecord {
     pub(super) fn record_received(&self) {
         let micros = self.created.elapsed().as_micros() as u64;
         self.received_at.store(micros, Ordering::Relaxed);
+    }
+
+    pub(super) fn record_incarnation(&self, incarnation: u64) {
+        let mut known = self.incarnation.lock();
+        if known.is_none_or(|(previous, _)| previous != incarnation) {
+            *known = Some((incarnation, known.map(|_| Instant::now())));
+        }
+    }
+
+    pub(super) fn record_replaced(&self) {
+        self.replaced.notify_one();
+    }
+
+    fn restarted_at(&self) -> Option<Instant> {
+        self.incarnation.lock().and_then(|(_, restarted_at)| restarted_at)
     }
 
     fn received_at(&self) -> Instant {
@@ -115,6 +137,7 @@ impl<'a> HostMonitor<'a> {
         }
         let path = (*self.link.host.path.lock())?;
         Some(match path {
+            _ if self.link.forwarder().is_some() => HostProbeState::NoDirectPath,
             PathTest::NotSent => return None,
             PathTest::Blocked => HostProbeState::Blocked,
             PathTest::NoDirectPath => HostProbeState::NoDirectPath,
@@ -127,7 +150,13 @@ impl<'a> HostMonitor<'a> {
     /// Never returns.
     pub(super) async fn run(self) {
         match &self.shared.settings.host_probes {
-            Some(timing) => _ = tokio::join!(self.test_path_while_watched(), self.detect_silence(timing)),
+            Some(timing) => {
+                tokio::join!(
+                    self.test_path_while_watched(),
+                    self.detect_silence(timing),
+                    self.detect_false_reports(timing)
+                );
+            }
             None => std::future::pending().await,
         }
     }
@@ -172,7 +201,10 @@ impl<'a> HostMonitor<'a> {
                 }
             }
             self.update_gauge();
-            sleep(interval).await;
+            tokio::select! {
+                () = sleep(interval) => {}
+                () = self.link.wait_for_detour(), if interval == PATH_TEST_INTERVAL => {}
+            }
         }
     }
 
@@ -256,9 +288,8 @@ impl<'a> HostMonitor<'a> {
 
     /// Reports a silent host unless reports are suspended, and suspends them if its outage turns out to be short.
     async fn on_silence(self, address: SocketAddr, heard: Instant, timing: &ProbeTiming) {
-        let (peer, suspension) = (self.link.node, &self.shared.host_suspension);
-        if !suspension.is_active() {
-            let hint = FailureHint::HostSilent(peer);
+        if !self.shared.host_suspension.is_active() {
+            let hint = FailureHint::HostSilent(self.link.node);
             self.shared.failure_watchers.report(hint, &self.link.metrics);
         }
 
@@ -270,15 +301,42 @@ impl<'a> HostMonitor<'a> {
             if self.link.host.received_at() != heard
                 || probes.iter_mut().any(|probe| probe.result() == ProbeResult::Answered)
             {
-                if let Some(duration) = suspension.on_short_outage(timing) {
-                    warn!(
-                        peer = peer.0,
-                        ?duration,
-                        "peer host is back after a short outage, suspending failover by host probes"
-                    );
-                }
-                return self.update_gauge();
+                return self.on_short_outage(timing);
             }
         }
+    }
+
+    /// Suspends the reports if the peer's process is still running after an election has replaced it. This node may not
+    /// have noticed that outage itself, because its probes were not armed or their round trip outlasted it.
+    async fn detect_false_reports(self, timing: &ProbeTiming) {
+        let host = &self.link.host;
+        loop {
+            host.replaced.notified().await;
+            let replaced_at = Instant::now();
+            for _ in 0..OUTAGE_PROBES {
+                sleep(timing.short_outage() / OUTAGE_PROBES).await;
+                if host.received_at() > replaced_at {
+                    let has_restarted =
+                        (host.restarted_at()).is_some_and(|at| at + timing.short_outage() > replaced_at);
+                    if !has_restarted {
+                        self.on_short_outage(timing);
+                    }
+                    break;
+                }
+            }
+            // The elections of other keyspaces must not extend the wait.
+            host.replaced.notified().now_or_never();
+        }
+    }
+
+    fn on_short_outage(self, timing: &ProbeTiming) {
+        if let Some(duration) = self.shared.host_suspension.on_short_outage(timing) {
+            warn!(
+                peer = self.link.node.0,
+                ?duration,
+                "peer host is back after a short outage, suspending failover by host probes"
+            );
+        }
+        self.update_gauge();
     }
 }

@@ -50,6 +50,8 @@ pub(crate) enum ProbeEvent {
     Probe { silence: Silence, sent: u32 },
     /// Checks whether a silent host is back, after `sent` further probes.
     Outage { silence: Silence, sent: u32 },
+    /// Checks whether the process `boot` of a reported leader is heard again, after `checks` earlier checks.
+    Report { peer: NodeIndex, boot: u64, checks: u32 },
     /// The peer's host is reported as silent, whatever its state.
     FalseHint { peer: NodeIndex },
     /// The same for the current leader. This event repeats.
@@ -98,6 +100,7 @@ impl Cluster {
             ProbeEvent::Watch => self.watch_leader(host),
             ProbeEvent::Probe { silence, sent } => self.continue_probes(host, silence, sent),
             ProbeEvent::Outage { silence, sent } => self.check_outage(host, silence, sent),
+            ProbeEvent::Report { peer, boot, checks } => self.check_report(host, peer, boot, checks),
             ProbeEvent::FalseHint { peer } => {
                 if self.nodes[peer.index()].leads() {
                     self.tally.coverage.hit(CoveragePoint::FalseSilenceWithFault);
@@ -135,11 +138,11 @@ impl Cluster {
     }
 
     fn watch_leader(&mut self, host: NodeIndex) {
-        if self
-            .process(host)
-            .is_some_and(|process| process.replica.take_false_failure_report())
+        let reported = (self.process(host)).and_then(|process| process.replica.take_reported_leader());
+        if let Some(peer) = reported.map(NodeIndex::of)
+            && let Some(boot) = self.nodes[peer.index()].boot()
         {
-            self.suspend_reports(host);
+            self.check_report(host, peer, boot, 0);
         }
         let overdue = self
             .probe_timing()
@@ -194,6 +197,16 @@ impl Cluster {
         } else if sent < OUTAGE_PROBES {
             let (wait, sent) = (self.probe_timing().short_outage() / OUTAGE_PROBES, sent + 1);
             self.schedule_probe_event(wait, host, ProbeEvent::Outage { silence, sent });
+        }
+    }
+
+    fn check_report(&mut self, host: NodeIndex, peer: NodeIndex, boot: u64, checks: u32) {
+        let is_running = self.nodes[peer.index()].boot() == Some(boot);
+        if peer == host || (is_running && self.network.delivers(self.now, peer, host)) {
+            self.suspend_reports(host);
+        } else if checks < OUTAGE_PROBES {
+            let (wait, checks) = (self.probe_timing().short_outage() / OUTAGE_PROBES, checks + 1);
+            self.schedule_probe_event(wait, host, ProbeEvent::Report { peer, boot, checks });
         }
     }
 
@@ -307,6 +320,37 @@ mod tests {
         for seed in 0..4 {
             assert_eq!(elections_during_flapping(seed, true), 1, "seed {seed}");
             assert_eq!(elections_during_flapping(seed, false), OUTAGES, "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn a_follower_that_misses_an_outage_is_suspended_by_its_election() {
+        let (prober, other) = (NodeIndex(1), NodeIndex(2));
+        let links = [prober, other]
+            .map(|peer| [(PREFERRED, peer), (peer, PREFERRED)])
+            .concat();
+        for has_crashed in [false, true] {
+            let mut cluster = start_cluster(0, None);
+            run_for(&mut cluster, SECOND * 10);
+            assert_eq!(Vec::from_iter(cluster.leaders()), [PREFERRED]);
+
+            // The other follower sends no probes, because it takes this silence for one that it is already probing.
+            cluster.change_links(&LinkChange::Cut(links.clone()));
+            run_for(&mut cluster, SECOND / 200);
+            let silence = cluster.silence_of(other, PREFERRED);
+            cluster.process(other).expect("the node runs").host_monitor.probed = silence;
+            if has_crashed {
+                cluster.nodes[PREFERRED.index()].process = None;
+            }
+            run_for(&mut cluster, SECOND / 2);
+            assert_eq!(cluster.followed_peer(other), Some(prober));
+            cluster.change_links(&LinkChange::Heal(links.clone()));
+            run_for(&mut cluster, SECOND * 3);
+
+            let now = cluster.now;
+            let process = cluster.process(other).expect("the node runs");
+            let is_suspended = process.host_monitor.suspension.is_active(process.clock.read(now));
+            assert_eq!(is_suspended, !has_crashed);
         }
     }
 
