@@ -9,7 +9,12 @@ use quinn::Connection;
 use tokio::time::{Instant, sleep};
 
 /// The interval between pings.
-const PING_INTERVAL: Duration = Duration::from_millis(20);
+pub(super) const PING_INTERVAL: Duration = Duration::from_millis(20);
+
+pub(super) fn send_ping(connection: &Connection) {
+    // A peer that accepts no datagrams still acknowledges keep-alives.
+    let _ = connection.send_datagram(Bytes::new());
+}
 
 /// Returns whether the peer sends a packet after this call, within `timeout`.
 pub(super) async fn ping(connection: &Connection, timeout: Duration) -> bool {
@@ -24,8 +29,7 @@ pub(super) async fn ping(connection: &Connection, timeout: Duration) -> bool {
         if elapsed > timeout {
             break;
         }
-        // A peer that accepts no datagrams still acknowledges keep-alives.
-        let _ = connection.send_datagram(Bytes::new());
+        send_ping(connection);
         sleep(PING_INTERVAL).await;
     }
     false

@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use quinn::Connection;
 use tokio::time::sleep;
 
 use super::OutboundConnection;
+use crate::ping::send_ping;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// After this long without an acknowledgement, each check sends a [ping](crate::ping). A busy connection needs none.
@@ -25,10 +25,6 @@ pub(crate) const MAX_ACK_DELAY: Duration = Duration::from_millis(25);
 /// number of ACK frames is no such value, because a peer that receives nothing repeats its old ones.
 pub(crate) fn ack_marker(connection: &Connection) -> u128 {
     connection.rtt().as_nanos()
-}
-
-pub(super) fn send_ping(connection: &Connection) {
-    let _ = connection.send_datagram(Bytes::new());
 }
 
 /// Returns once the path has failed.

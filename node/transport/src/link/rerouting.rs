@@ -1,14 +1,14 @@
 //! Dials a detour when the path to a peer has failed, or when there is a better forwarder.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
-use futures_util::future::join;
 use quorum::NodeId;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-use super::liveness::{MAX_ACK_DELAY, ack_marker, send_ping};
+use super::liveness::{MAX_ACK_DELAY, ack_marker};
 use super::{MAX_DIAL_TIMEOUT, OutboundConnection, PeerLink};
 use crate::LinkState;
 use crate::detour::choice::{Candidate, choose, predict_round_trip};
@@ -16,6 +16,7 @@ use crate::detour::links::own_report;
 use crate::detour::socket::DetourAddress;
 use crate::dialer::{DialError, PathFault, Route};
 use crate::handle::SharedState;
+use crate::ping::{PING_INTERVAL, send_ping};
 use crate::quic::PacketOrdering;
 
 /// How often the choice is repeated while the direct path does not work.
@@ -52,15 +53,8 @@ impl PeerLink {
                     sleep(CHOICE_INTERVAL).await;
                 }
             };
-            // After an outage, the forwarder's link may have recovered only a moment before the direct path is tested.
-            let direct_test = async {
-                if let Some(direct) = direct {
-                    send_ping(&direct.connection);
-                    sleep(direct.connection.stats().path.min_rtt + MAX_ACK_DELAY * 2).await;
-                }
-            };
             let result = tokio::select! {
-                (result, ()) = join(self.dial_detour(shared, chosen), direct_test) => result,
+                result = self.dial_while_testing(shared, chosen, direct) => result,
                 () = withdrawn => continue,
             };
             match result {
@@ -72,6 +66,32 @@ impl PeerLink {
                     failures.insert(chosen.forwarder, (chosen.failures.saturating_add(1), Instant::now()));
                     retry.await;
                 }
+            }
+        }
+    }
+
+    /// Dials a detour, and pings the `direct` path until it has had the same chance to respond. After an outage, the
+    /// forwarder's path may otherwise win only because it was tried a moment earlier.
+    async fn dial_while_testing(
+        &self,
+        shared: &SharedState,
+        chosen: Candidate,
+        direct: Option<&OutboundConnection>,
+    ) -> Result<OutboundConnection, DialError> {
+        let Some(OutboundConnection { connection, .. }) = direct else {
+            return self.dial_detour(shared, chosen).await;
+        };
+        let mut dial = pin!(async {
+            let detour = self.dial_detour(shared, chosen).await?;
+            // The dial shows that the peer has been reachable for a round trip of the detour.
+            let response_time = PING_INTERVAL + connection.stats().path.min_rtt + MAX_ACK_DELAY;
+            sleep(response_time.saturating_sub(chosen.round_trip)).await;
+            Ok(detour)
+        });
+        loop {
+            send_ping(connection);
+            if let Ok(result) = timeout(PING_INTERVAL, &mut dial).await {
+                return result;
             }
         }
     }
