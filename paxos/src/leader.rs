@@ -579,6 +579,7 @@ impl Replica {
             return;
         }
 
+        self.check_quorum_silence();
         if let Some(mut leader_cx) = self.leader_context() {
             leader_cx.leading.schedule_heartbeat(leader_cx.cx);
             leader_cx.check_health();

@@ -166,8 +166,7 @@ def frozen_leader_and_short_outages(synod, started):
 def short_outage_with_a_detour(synod, started):
     """n3 cannot probe n1, so it learns of the outage only from the election that n2 starts."""
     create_machines(3)
-    failed_link = f"iifname n{LEADER} oifname n3 drop"
-    add_rule(failed_link)
+    add_rule(f"iifname n{LEADER} oifname n3 drop")
     cluster = start_cluster(synod, started)
     until("only n2 is armed", lambda: probe_states(cluster) == ["armed", "no_direct_path"])
     assert "suspending" not in cluster.log(3)
@@ -181,12 +180,6 @@ def short_outage_with_a_detour(synod, started):
     await_first_leader(cluster)
     until("both paths are tested", lambda: probe_states(cluster) == ["suspended"] * 2)
     assert_tolerated(cluster, leader_disconnected())
-
-    print("the status shows a new detour before the next probe", flush=True)
-    until("both paths are tested", lambda: probe_states(cluster) == ["suspended"] * 2)
-    add_rule(failed_link)
-    until("n3 takes a detour", lambda: cluster.metric(3, f'synod_peer_detour{{peer="{LEADER}"}}') == 1)
-    assert probe_states(cluster)[1] in ("no_direct_path", "pending")
 
 
 def restarted_leader(synod, started):

@@ -22,6 +22,8 @@ pub(super) struct FalseReports {
     /// When this node was last deposed as a healthy leader, and its followers then. After an outage, the new ballot can
     /// arrive from a third node before the pre-vote that has led to it.
     deposed: Option<(Time, Vec<MemberId>)>,
+    /// When this leader's quorum was last found silent, unless that silence has reached the election timeout.
+    short_silence_at: Option<Time>,
 }
 
 /// This state does not affect the protocol.
@@ -73,19 +75,29 @@ impl Replica {
         }
     }
 
-    /// Handles a ballot that deposes this node. If its quorum has missed a heartbeat but has not timed out, the
-    /// election was due to a hint. The pre-vote is lost if the outage has replaced its connection.
-    pub(super) fn on_higher_ballot(&mut self) {
-        let Some(leading) = self.role.leading().filter(|_| self.transfer_target().is_none()) else {
-            return;
-        };
+    /// Records whether this leader's quorum has missed a heartbeat, but has not timed out. That must be remembered,
+    /// because responses from before an outage can arrive after it.
+    pub(crate) fn check_quorum_silence(&mut self) {
+        let Some(leading) = self.role.leading() else { return };
         let has_heard_quorum = |within: Duration| {
             let heard = (leading.followers)
                 .matching(|follower| follower.has_answered(1) && follower.silent_for(self.cx.now) < within);
             let heard: Vec<MemberId> = heard.chain([self.cx.me()]).collect();
             self.cx.have_quorum(Phase::Two, &heard)
         };
-        if has_heard_quorum(self.cx.effective_timeout()) && !has_heard_quorum(self.cx.heartbeat_interval() * 2) {
+        if !has_heard_quorum(self.cx.heartbeat_interval() * 2) {
+            let is_short = has_heard_quorum(self.cx.effective_timeout());
+            self.election.false_reports.short_silence_at = is_short.then_some(self.cx.now);
+        }
+    }
+
+    /// Handles a ballot that deposes this node. After a short silence of its quorum, the election was due to a hint.
+    /// The pre-vote is lost if the outage has replaced its connection.
+    pub(super) fn on_higher_ballot(&mut self) {
+        self.check_quorum_silence();
+        let silence = self.election.false_reports.short_silence_at.take();
+        let is_recent = silence.is_some_and(|at| self.cx.now.since(at) < self.cx.effective_timeout());
+        if is_recent && self.role.leading().is_some() && self.transfer_target().is_none() {
             self.election.false_reports.pending = Some(self.cx.me().node);
         }
     }

@@ -138,8 +138,8 @@ fn a_follower_learns_of_a_report_once_it_has_led_to_an_election() {
 fn a_refuted_report_is_not_blamed_for_a_later_transfer() {
     let mut cluster = three_nodes();
     play(&mut cluster, "host-silent 2 1; tick 2 170ms; deliver");
-    assert!(is_falsely_reported(&mut cluster, 1));
     pass(&mut cluster, 1200);
+    assert!(is_falsely_reported(&mut cluster, 1));
     play(&mut cluster, "hand-over 1 2; deliver; run 100ms 1 1000");
     assert_eq!(status(&mut cluster, 2).standing, ReplicaRole::Leading);
     assert_eq!([1, 2, 3].map(|node| reported_leader(&mut cluster, node)), [None; 3]);
@@ -191,6 +191,24 @@ fn a_leader_that_is_deposed_without_an_outage_waits_for_the_report() {
 #[test]
 fn a_leader_that_is_deposed_after_a_short_outage_needs_no_report() {
     assert!(is_falsely_reported(&mut depose_before_the_pre_vote_arrives(250), 1));
+}
+
+#[test]
+fn late_responses_neither_hide_a_short_outage_nor_shorten_a_long_one() {
+    for (outage, is_short) in [(300, true), (1200, false)] {
+        let mut cluster = three_nodes();
+        play(&mut cluster, "tick 1 100ms; deliver 1->2; deliver 1->3");
+        play(&mut cluster, "host-silent 2 1; tick 3 250ms; tick 2 170ms; tick 2 80ms");
+        for _ in 0..3 {
+            play(&mut cluster, "deliver 2->3; deliver 3->2");
+        }
+        for _ in 0..outage / 100 {
+            play(&mut cluster, "tick 1 100ms");
+        }
+        play(&mut cluster, "deliver 1->3; deliver 3->1");
+        assert_eq!(status(&mut cluster, 1).standing, ReplicaRole::Follower);
+        assert_eq!(is_falsely_reported(&mut cluster, 1), is_short, "{outage} ms");
+    }
 }
 
 #[test]

@@ -137,7 +137,6 @@ impl<'a> HostMonitor<'a> {
         }
         let path = (*self.link.host.path.lock())?;
         Some(match path {
-            _ if self.link.forwarder().is_some() => HostProbeState::NoDirectPath,
             PathTest::NotSent => return None,
             PathTest::Blocked => HostProbeState::Blocked,
             PathTest::NoDirectPath => HostProbeState::NoDirectPath,

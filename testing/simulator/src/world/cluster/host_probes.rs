@@ -330,7 +330,7 @@ mod tests {
             .map(|peer| [(PREFERRED, peer), (peer, PREFERRED)])
             .concat();
         for has_crashed in [false, true] {
-            let mut cluster = start_cluster(0, None);
+            let mut cluster = start_cluster(0, Some(SECOND * 2));
             run_for(&mut cluster, SECOND * 10);
             assert_eq!(Vec::from_iter(cluster.leaders()), [PREFERRED]);
 
@@ -340,7 +340,8 @@ mod tests {
             let silence = cluster.silence_of(other, PREFERRED);
             cluster.process(other).expect("the node runs").host_monitor.probed = silence;
             if has_crashed {
-                cluster.nodes[PREFERRED.index()].process = None;
+                let node = &mut cluster.nodes[PREFERRED.index()];
+                (node.process, node.machine_crashed) = (None, true);
             }
             run_for(&mut cluster, SECOND / 2);
             assert_eq!(cluster.followed_peer(other), Some(prober));
