@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use base::failure::FatalError;
 use base::reserved_thread::ReservedThread;
 use parking_lot::Mutex;
+use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit, getuid};
 
 use crate::cgroup;
@@ -44,8 +45,10 @@ const FILE_COUNT_MARGIN: usize = 1024;
 
 /// The number of open connections over all ports.
 static CONNECTIONS: AtomicUsize = AtomicUsize::new(0);
-/// The number of open files that are not connections, and when they were counted.
-static OTHER_FILES: Mutex<Option<(usize, Instant)>> = Mutex::new(None);
+static OTHER_FILES: Mutex<OtherFiles> = Mutex::new(OtherFiles {
+    counted: None,
+    reserved: 0,
+});
 
 /// A guard that counts a connection as an open file until it is dropped.
 pub struct ConnectionGuard(());
@@ -64,9 +67,24 @@ impl Drop for ConnectionGuard {
     }
 }
 
+/// A guard that counts the files of a keyspace as open while it is being opened, so that clients cannot take them.
+#[derive(Debug)]
+pub struct FileReservation(usize);
+
+impl Drop for FileReservation {
+    fn drop(&mut self) {
+        let mut others = OTHER_FILES.lock();
+        others.reserved -= self.0;
+        // Counting again for each keyspace would make a start take quadratic time.
+        if let Some((count, _)) = &mut others.counted {
+            *count += self.0;
+        }
+    }
+}
+
 /// Returns whether a port that already has `connections` open connections may accept another one.
 pub fn can_accept_connection(connections: usize) -> bool {
-    let files = FileUsage::counted_within(FILE_COUNT_TTL);
+    let files = OTHER_FILES.lock().usage(FILE_COUNT_TTL);
     let reserve = if connections < RESERVED_CONNECTIONS {
         files.reserve() / 2
     } else {
@@ -77,7 +95,7 @@ pub fn can_accept_connection(connections: usize) -> bool {
 
 /// Returns whether idle connections should be closed. That begins well before they keep clients or keyspaces out.
 pub fn are_files_scarce() -> bool {
-    let files = FileUsage::counted_within(FILE_COUNT_TTL);
+    let files = OTHER_FILES.lock().usage(FILE_COUNT_TTL);
     files.free() < files.limit / 4
 }
 
@@ -103,26 +121,27 @@ pub enum ResourceLimitError {
     },
 }
 
-/// Checks that the process can open `keyspaces` more keyspaces, whose states consist of `files` files in total.
+/// Checks that the process can open `keyspaces` more empty keyspaces.
 ///
 /// # Errors
 /// Returns [`ResourceLimitError::OpenFiles`] or [`ResourceLimitError::Threads`] for the limit that is too low.
-pub fn check_keyspace_limits(keyspaces: usize, files: usize) -> Result<(), ResourceLimitError> {
-    let cached = FileUsage::counted_within(FILE_COUNT_TTL);
-    // Require twice the reserve: once for storage, and the same number of files again for client connections.
-    let needed = keyspaces * KEYSPACE_FILES + files + 2 * cached.reserve();
-    if cached.free() >= needed + FILE_COUNT_MARGIN {
-        // Counting for each keyspace would make a start take quadratic time. So add this one to the cached count.
-        if let Some((count, _)) = &mut *OTHER_FILES.lock() {
-            *count += KEYSPACE_FILES + files;
-        }
-    } else {
-        let present = FileUsage::counted_within(Duration::ZERO);
-        if present.free() < needed {
-            let FileUsage { limit, open } = present;
-            return Err(ResourceLimitError::OpenFiles { limit, open });
-        }
-    }
+pub fn check_keyspace_limits(keyspaces: usize) -> Result<(), ResourceLimitError> {
+    OTHER_FILES.lock().check_room(keyspaces * KEYSPACE_FILES)?;
+    check_thread_limit(keyspaces)
+}
+
+/// Reserves the files for one of `opening` keyspaces that are being opened, whose state consists of `state_files`
+/// files. The caller keeps the reservation until the keyspace is open.
+///
+/// # Errors
+/// Returns [`ResourceLimitError::OpenFiles`] or [`ResourceLimitError::Threads`] for the limit that is too low.
+pub fn reserve_keyspace_files(opening: usize, state_files: usize) -> Result<FileReservation, ResourceLimitError> {
+    let reservation = OTHER_FILES.lock().reserve(KEYSPACE_FILES + state_files)?;
+    check_thread_limit(opening)?;
+    Ok(reservation)
+}
+
+fn check_thread_limit(keyspaces: usize) -> Result<(), ResourceLimitError> {
     let visible = free_threads().filter(|free| *free < keyspaces * KEYSPACE_THREADS + SPARE_THREADS);
     match visible.or_else(|| probe_thread_limit(keyspaces * PERMANENT_THREADS + MIN_START_THREADS)) {
         Some(free) => Err(ResourceLimitError::Threads { free }),
@@ -162,27 +181,57 @@ fn probe_thread_limit(needed: usize) -> Option<usize> {
     (started < needed).then_some(started)
 }
 
+/// The files that are not connections.
+struct OtherFiles {
+    /// The number of those that are open, and when they were counted.
+    counted: Option<(usize, Instant)>,
+    /// The sum of all [`FileReservation`]s.
+    reserved: usize,
+}
+
+impl OtherFiles {
+    /// Returns the usage of the whole process, from a count that is younger than `max_age`.
+    fn usage(&mut self, max_age: Duration) -> FileUsage {
+        let connections = CONNECTIONS.load(Ordering::Relaxed);
+        let limit = limit_of(Resource::Nofile).unwrap_or(usize::MAX);
+        let counted = match self.counted {
+            Some((count, at)) if at.elapsed() < max_age => count,
+            _ => {
+                let count = count_open_files(limit).saturating_sub(connections);
+                self.counted.insert((count, Instant::now())).0
+            }
+        };
+        let open = counted + self.reserved + connections;
+        FileUsage { limit, open }
+    }
+
+    fn reserve(&mut self, files: usize) -> Result<FileReservation, ResourceLimitError> {
+        self.check_room(files)?;
+        self.reserved += files;
+        Ok(FileReservation(files))
+    }
+
+    /// Checks that keyspaces can open this many more files.
+    fn check_room(&mut self, files: usize) -> Result<(), ResourceLimitError> {
+        let cached = self.usage(FILE_COUNT_TTL);
+        // Require twice the reserve: once for storage, and the same number of files again for client connections.
+        let needed = files + 2 * cached.reserve();
+        if cached.free() >= needed + FILE_COUNT_MARGIN {
+            return Ok(());
+        }
+        match self.usage(Duration::ZERO) {
+            present if present.free() >= needed => Ok(()),
+            FileUsage { limit, open } => Err(ResourceLimitError::OpenFiles { limit, open }),
+        }
+    }
+}
+
 struct FileUsage {
     limit: usize,
     open: usize,
 }
 
 impl FileUsage {
-    fn counted_within(age: Duration) -> FileUsage {
-        let mut others = OTHER_FILES.lock();
-        let connections = CONNECTIONS.load(Ordering::Relaxed);
-        let limit = limit_of(Resource::Nofile).unwrap_or(usize::MAX);
-        let others = match *others {
-            Some((count, at)) if at.elapsed() < age => count,
-            _ => {
-                let count = count_entries(Path::new("/proc/self/fd")).saturating_sub(connections);
-                others.insert((count, Instant::now())).0
-            }
-        };
-        let open = others + connections;
-        FileUsage { limit, open }
-    }
-
     fn free(&self) -> usize {
         self.limit.saturating_sub(self.open)
     }
@@ -190,6 +239,16 @@ impl FileUsage {
     /// Returns the number of file descriptors reserved for flushes, compactions, snapshots and backups.
     fn reserve(&self) -> usize {
         (self.limit / 12).min(1024)
+    }
+}
+
+/// Returns the number of open files of this process, or 0 if it is unknown.
+fn count_open_files(limit: usize) -> usize {
+    match fs::read_dir("/proc/self/fd") {
+        Ok(entries) => entries.count(),
+        // Counting needs a file descriptor itself.
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::MFILE) => limit,
+        Err(_) => 0,
     }
 }
 
@@ -233,6 +292,27 @@ fn free_in_cgroups(root: &Path, groups: &str) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn clients_and_other_keyspaces_cannot_take_the_files_of_an_opening_keyspace() {
+        let before = OTHER_FILES.lock().usage(Duration::ZERO);
+        let state_files = before.free() - 2 * before.reserve() - 2 * KEYSPACE_FILES;
+        let reservation = reserve_keyspace_files(1, state_files).expect("the files fit");
+        let second = reserve_keyspace_files(2, state_files);
+        assert!(
+            matches!(second, Err(ResourceLimitError::OpenFiles { .. })),
+            "{second:?}"
+        );
+
+        let mut clients = Vec::new();
+        while can_accept_connection(clients.len()) {
+            let socket = fs::File::open("/dev/null").expect("a file descriptor is free");
+            clients.push((socket, ConnectionGuard::register()));
+            assert!(clients.len() + state_files + before.reserve() < before.free());
+        }
+        drop((reservation, clients));
+        reserve_keyspace_files(1, state_files).expect("the unused files are free again");
+    }
 
     #[test]
     fn the_cgroup_with_the_lowest_limit_decides() {

@@ -12,7 +12,7 @@ use engine::drain::give_up_leadership;
 use engine::requests::RequestHandle;
 use paxos::MemberId;
 use prometheus::Registry;
-use resources::limits::{MAX_CONCURRENT_OPENS, check_keyspace_limits, count_entries};
+use resources::limits::{MAX_CONCURRENT_OPENS, count_entries, reserve_keyspace_files};
 use settings::Settings;
 use settings::keyspace::KeyspaceRecord;
 use storage::machine::replica_may_stop;
@@ -197,7 +197,7 @@ fn open(shared: &KeyspaceContext, record: &KeyspaceRecord) -> Result<RunningKeys
         )));
     }
     let opening = MAX_CONCURRENT_OPENS - shared.openings.available_permits();
-    check_keyspace_limits(opening, count_entries(&settings.data_dir.join("state")))
+    let _reservation = reserve_keyspace_files(opening, count_entries(&settings.data_dir.join("state")))
         .map_err(|error| FatalError(error.to_string()))?;
     let (shut, shutting) = watch::channel(false);
     let (stop, stopping) = watch::channel(false);

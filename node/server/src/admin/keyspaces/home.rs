@@ -94,7 +94,7 @@ impl KeyspaceAdmin {
             ))
         })?;
         // Leave enough resources for a restart, which opens several keyspaces at once.
-        check_keyspace_limits(MAX_CONCURRENT_OPENS, 0).map_err(KeyspaceError::permanent)?;
+        check_keyspace_limits(MAX_CONCURRENT_OPENS).map_err(KeyspaceError::permanent)?;
         admit_keyspace(&status, &genesis).map_err(KeyspaceError::permanent)?;
         let id = random_u64();
         Ok(Some((Keyspace::new(name, id, home, genesis), rule)))
