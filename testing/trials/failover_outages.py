@@ -6,6 +6,7 @@ import statistics
 import time
 from collections import Counter
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager
 
 from failover_metrics import ELECTIONS, REPORTS, Counters, armed_followers
@@ -15,6 +16,7 @@ from failover_stage import (
     MEDIAN,
     Figures,
     Writer,
+    administer,
     at_home,
     is_connected,
     leader_seen_by,
@@ -26,7 +28,7 @@ from failover_stage import (
     wait_for_random_phase,
     wait_until,
 )
-from regions import Far
+from regions import VIRGINIA, Far
 
 # Drops the packets of a member, or of more than that, during a `with` block.
 Scope = Callable[[Far, int], AbstractContextManager[None]]
@@ -36,6 +38,8 @@ PAUSE, LEADER_OUTAGES = "pause, s", "outages of the leader"
 WATCH_SECONDS = 2
 # A new cluster runs for this long before its outage, to measure round trips and to send its first host probes.
 WARM_UP_SECONDS = 1
+# Creating a keyspace takes about 2 s on this network.
+CONCURRENT_CREATIONS = 10
 
 FLAP_SECONDS = 0.5
 # The range of the time between two outages. It includes an election, `FAILBACK_DELAY` and the transfer, so that a
@@ -73,10 +77,19 @@ def interrupt(cluster: Far, scope: Scope, member: int, writer: Writer, seconds: 
     return pause
 
 
+def create_idle_keyspaces(cluster: Far, count: int) -> None:
+    def create(number: int) -> None:
+        administer(cluster, "keyspace", "create", f"idle-{number}", "--home", VIRGINIA.name)
+
+    with ThreadPoolExecutor(CONCURRENT_CREATIONS) as pool:
+        list(pool.map(create, range(count)))
+
+
 def first_outage(arguments: argparse.Namespace, system: str, scope: Scope, seconds: float) -> Figures:
     """Uses a new cluster, because a short outage suspends the reports of silent hosts."""
     with started(arguments, system) as cluster:
         wait_until("all members are connected", lambda: is_connected(cluster))
+        create_idle_keyspaces(cluster, arguments.keyspaces)
         leader, member = at_home(cluster)
         with Writer(cluster, member) as writer:
             time.sleep(WARM_UP_SECONDS)
