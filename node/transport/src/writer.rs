@@ -64,8 +64,11 @@ pub(super) async fn write(
             }
             Some(copy) = OptionFuture::from(repeater.as_mut().map(TailRepeater::next_copy)) => {
                 probe_if_silent();
-                // Errors are ignored, because QUIC retransmits the stream anyway.
-                let _ = connection.send_datagram(copy);
+                for datagram in copy {
+                    link.metrics.parity.inc_by(datagram.len() as u64);
+                    // Errors are ignored, because QUIC retransmits the stream anyway.
+                    let _ = connection.send_datagram(datagram);
+                }
                 continue;
             }
         }

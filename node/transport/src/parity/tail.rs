@@ -2,7 +2,7 @@
 //!
 //! After an outage, QUIC retransmits only once a newer packet is acknowledged, so a stream stays blocked for another
 //! round trip. An election that has started during the outage would wait that long for its promises. The tail is sent
-//! as a block of one row with one parity row, from which the receiver restores it as soon as one copy arrives.
+//! as blocks of one row with one parity row, from which the receiver restores it as soon as one copy arrives.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -21,8 +21,10 @@ const FIRST_COPY_AFTER: Duration = Duration::from_millis(100);
 const MIN_COPY_INTERVAL: Duration = Duration::from_millis(20);
 /// No copy is sent after this long. By then, a detour or the election timeout handles the outage.
 const MAX_SILENCE: Duration = Duration::from_secs(1);
-/// A copy fits in one datagram on any path.
-const MAX_TAIL_BYTES: usize = 1024;
+/// Each keyspace adds its pre-vote and its `Prepare`. The copies of a longer tail would be too far apart to help.
+const MAX_TAIL_BYTES: usize = 8 << 10;
+/// A block of this size fits in one datagram on any path.
+const BLOCK_BYTES: usize = 1024;
 /// The copies of one silence use at most this fraction of the congestion window, to leave room for new packets.
 const WINDOW_SHARE: f64 = 0.25;
 /// The approximate size of the QUIC headers and the authentication tag in a copy's packet.
@@ -68,20 +70,25 @@ impl Tail {
         true
     }
 
-    fn encode(&mut self) -> Option<ParityDatagram> {
-        let length = u16::try_from(self.bytes.len()).ok().filter(|length| *length > 0)?;
-        let block = ParityBlock {
-            start: self.end - u64::from(length),
-            length: length.into(),
-            width: length,
-            parities: 1,
-        };
-        let bytes = block.parity(self.bytes.make_contiguous()).into();
-        Some(ParityDatagram {
-            block,
-            offset: 0,
-            bytes,
-        })
+    /// Returns the datagrams of one copy.
+    fn encode(&mut self) -> Vec<Bytes> {
+        let starts = (self.end - self.bytes.len() as u64..).step_by(BLOCK_BYTES);
+        let blocks = self.bytes.make_contiguous().chunks(BLOCK_BYTES).zip(starts);
+        let datagrams = blocks.map(|(bytes, start)| {
+            let block = ParityBlock {
+                start,
+                length: bytes.len() as u32,
+                width: bytes.len() as u16,
+                parities: 1,
+            };
+            let datagram = ParityDatagram {
+                block,
+                offset: 0,
+                bytes: block.parity(bytes).into(),
+            };
+            datagram.encode(TrafficClass::Control.index() as u8)
+        });
+        datagrams.collect()
     }
 }
 
@@ -141,19 +148,19 @@ impl TailRepeater {
         }
     }
 
-    /// Waits until a copy is due, and returns its datagram. Safe to cancel.
-    pub(crate) async fn next_copy(&mut self) -> Bytes {
+    /// Waits until a copy is due, and returns its datagrams. Safe to cancel.
+    pub(crate) async fn next_copy(&mut self) -> Vec<Bytes> {
         if let Some(due) = self.silence.and_then(|silence| silence.next_copy) {
             tokio::time::sleep_until(due.into()).await;
-            if let Some(datagram) = self.take_copy(Instant::now()) {
-                return datagram;
+            if let Some(datagrams) = self.take_copy(Instant::now()) {
+                return datagrams;
             }
         }
         std::future::pending().await
     }
 
     /// Returns a copy and schedules the next one, unless the silence has ended or copies cannot help.
-    fn take_copy(&mut self, now: Instant) -> Option<Bytes> {
+    fn take_copy(&mut self, now: Instant) -> Option<Vec<Bytes>> {
         self.check_acks(now);
         let silence = self.silence.as_mut()?;
         silence.next_copy = None;
@@ -162,11 +169,14 @@ impl TailRepeater {
         if oldest > silence.since || now.duration_since(silence.since) > MAX_SILENCE {
             return None;
         }
-        let datagram = self.tail.encode()?.encode(TrafficClass::Control.index() as u8);
-        let budget = self.connection.stats().path.cwnd.max(1) as f64 * WINDOW_SHARE;
-        let interval = MAX_SILENCE.mul_f64((datagram.len() + PACKET_OVERHEAD) as f64 / budget);
-        silence.next_copy = Some(now + interval.max(MIN_COPY_INTERVAL));
-        Some(datagram)
+        let datagrams = self.tail.encode();
+        let bytes: usize = datagrams.iter().map(|datagram| datagram.len() + PACKET_OVERHEAD).sum();
+        let budget_share = bytes as f64 / (self.connection.stats().path.cwnd as f64 * WINDOW_SHARE);
+        if budget_share > 1.0 {
+            return None;
+        }
+        silence.next_copy = Some(now + MAX_SILENCE.mul_f64(budget_share).max(MIN_COPY_INTERVAL));
+        Some(datagrams)
     }
 }
 
@@ -181,7 +191,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_copy_restores_the_lost_writes_if_they_all_fit_and_otherwise_nothing(
-            writes in vec(vec(any::<u8>(), 0..1200), 1..8),
+            writes in vec(vec(any::<u8>(), 0..MAX_TAIL_BYTES * 9 / 8), 1..8),
             lost in 1..4_usize,
         ) {
             let (mut tail, now) = (Tail::new(7), Instant::now());
@@ -191,8 +201,8 @@ mod tests {
             }
             let (delivered, lost) = writes.split_at(writes.len().saturating_sub(lost));
             let mut reassembly = Reassembler::new(7 + delivered.concat().len() as u64);
-            if let Some(copy) = tail.encode() {
-                let decoded = ParityDatagram::decode(copy.encode(0).slice(1..));
+            for datagram in tail.encode() {
+                let decoded = ParityDatagram::decode(datagram.slice(1..));
                 reassembly.insert_parity(decoded.expect("a valid datagram"));
             }
             let mut read = BytesMut::new();
