@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use base::failure::FatalError;
 use base::reserved_thread::ReservedThread;
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit, getuid};
 
@@ -19,7 +19,7 @@ use crate::cgroup;
 
 /// The maximum number of keyspaces that are opened concurrently. Opening one temporarily needs many files and threads.
 pub const MAX_CONCURRENT_OPENS: usize = 4;
-/// The number of files that a keyspace keeps open, excluding the SST files of its state.
+/// The number of files that a keyspace keeps open, excluding SST and blob files.
 const KEYSPACE_FILES: usize = 16;
 /// The number of threads per keyspace, including its readers.
 const KEYSPACE_THREADS: usize = 32;
@@ -49,6 +49,7 @@ static OTHER_FILES: Mutex<OtherFiles> = Mutex::new(OtherFiles {
     counted: None,
     reserved: 0,
 });
+static RESERVATION_ENDED: Condvar = Condvar::new();
 
 /// A guard that counts a connection as an open file until it is dropped.
 pub struct ConnectionGuard(());
@@ -71,6 +72,20 @@ impl Drop for ConnectionGuard {
 #[derive(Debug)]
 pub struct FileReservation(usize);
 
+impl FileReservation {
+    fn acquire(files: usize) -> Result<FileReservation, ResourceLimitError> {
+        let mut others = OTHER_FILES.lock();
+        while let Err(error) = others.check_room(files) {
+            if others.reserved == 0 {
+                return Err(error);
+            }
+            RESERVATION_ENDED.wait(&mut others);
+        }
+        others.reserved += files;
+        Ok(FileReservation(files))
+    }
+}
+
 impl Drop for FileReservation {
     fn drop(&mut self) {
         let mut others = OTHER_FILES.lock();
@@ -79,6 +94,7 @@ impl Drop for FileReservation {
         if let Some((count, _)) = &mut others.counted {
             *count += self.0;
         }
+        RESERVATION_ENDED.notify_all();
     }
 }
 
@@ -130,13 +146,15 @@ pub fn check_keyspace_limits(keyspaces: usize) -> Result<(), ResourceLimitError>
     check_thread_limit(keyspaces)
 }
 
-/// Reserves the files for one of `opening` keyspaces that are being opened, whose state consists of `state_files`
+/// Reserves the files for one of `opening` keyspaces that are being opened, which has `table_files` SST and blob
 /// files. The caller keeps the reservation until the keyspace is open.
+///
+/// Reservations are estimates. So near the limit, this blocks until the other keyspaces are open and can be counted.
 ///
 /// # Errors
 /// Returns [`ResourceLimitError::OpenFiles`] or [`ResourceLimitError::Threads`] for the limit that is too low.
-pub fn reserve_keyspace_files(opening: usize, state_files: usize) -> Result<FileReservation, ResourceLimitError> {
-    let reservation = OTHER_FILES.lock().reserve(KEYSPACE_FILES + state_files)?;
+pub fn reserve_keyspace_files(opening: usize, table_files: usize) -> Result<FileReservation, ResourceLimitError> {
+    let reservation = FileReservation::acquire(KEYSPACE_FILES + table_files)?;
     check_thread_limit(opening)?;
     Ok(reservation)
 }
@@ -169,7 +187,7 @@ fn probe_thread_limit(needed: usize) -> Option<usize> {
     // The most threads that the process has had during a probe. Concurrent probes would count each other's threads.
     static REACHED: Mutex<usize> = Mutex::new(0);
     let mut reached = REACHED.lock();
-    let count_threads = || count_entries(Path::new("/proc/self/task"));
+    let count_threads = || fs::read_dir("/proc/self/task").map_or(0, Iterator::count);
     if count_threads() + needed <= *reached {
         return None;
     }
@@ -183,7 +201,7 @@ fn probe_thread_limit(needed: usize) -> Option<usize> {
 
 /// The files that are not connections.
 struct OtherFiles {
-    /// The number of those that are open, and when they were counted.
+    /// The number of those that are open and not reserved, and when they were counted.
     counted: Option<(usize, Instant)>,
     /// The sum of all [`FileReservation`]s.
     reserved: usize,
@@ -196,19 +214,18 @@ impl OtherFiles {
         let limit = limit_of(Resource::Nofile).unwrap_or(usize::MAX);
         let counted = match self.counted {
             Some((count, at)) if at.elapsed() < max_age => count,
-            _ => {
-                let count = count_open_files(limit).saturating_sub(connections);
+            previous => {
+                let present = count_open_files(limit).saturating_sub(connections);
+                // It is unknown how many of the reserved files are already open, so the count may only rise.
+                let count = match previous {
+                    Some((count, _)) if self.reserved > 0 => count.max(present.saturating_sub(self.reserved)),
+                    _ => present,
+                };
                 self.counted.insert((count, Instant::now())).0
             }
         };
         let open = counted + self.reserved + connections;
         FileUsage { limit, open }
-    }
-
-    fn reserve(&mut self, files: usize) -> Result<FileReservation, ResourceLimitError> {
-        self.check_room(files)?;
-        self.reserved += files;
-        Ok(FileReservation(files))
     }
 
     /// Checks that keyspaces can open this many more files.
@@ -252,11 +269,6 @@ fn count_open_files(limit: usize) -> usize {
     }
 }
 
-/// Returns the number of entries in a directory, or 0 if it cannot be read.
-pub fn count_entries(directory: &Path) -> usize {
-    fs::read_dir(directory).map_or(0, Iterator::count)
-}
-
 /// Returns the number of threads of this process, or 0 if it is unknown.
 fn count_threads() -> usize {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
@@ -293,25 +305,37 @@ fn free_in_cgroups(root: &Path, groups: &str) -> Option<usize> {
 mod tests {
     use super::*;
 
+    fn open_file() -> fs::File {
+        fs::File::open("/dev/null").expect("a file descriptor is free")
+    }
+
     #[test]
     fn clients_and_other_keyspaces_cannot_take_the_files_of_an_opening_keyspace() {
-        let before = OTHER_FILES.lock().usage(Duration::ZERO);
-        let state_files = before.free() - 2 * before.reserve() - 2 * KEYSPACE_FILES;
-        let reservation = reserve_keyspace_files(1, state_files).expect("the files fit");
-        let second = reserve_keyspace_files(2, state_files);
+        let usage = || OTHER_FILES.lock().usage(Duration::ZERO);
+        let before = usage();
+        let table_files = before.free() - 2 * before.reserve() - 2 * KEYSPACE_FILES;
+        let reservation = reserve_keyspace_files(1, table_files).expect("the files fit");
+        let second = check_keyspace_limits(2);
         assert!(
             matches!(second, Err(ResourceLimitError::OpenFiles { .. })),
             "{second:?}"
         );
 
+        let reserved = usage().open;
+        let keyspace: Vec<fs::File> = (0..KEYSPACE_FILES).map(|_| open_file()).collect();
+        assert_eq!(usage().open, reserved, "reserved files count once");
+
         let mut clients = Vec::new();
         while can_accept_connection(clients.len()) {
-            let socket = fs::File::open("/dev/null").expect("a file descriptor is free");
-            clients.push((socket, ConnectionGuard::register()));
-            assert!(clients.len() + state_files + before.reserve() < before.free());
+            clients.push((open_file(), ConnectionGuard::register()));
+            assert!(clients.len() + table_files + before.reserve() < before.free());
         }
-        drop((reservation, clients));
-        reserve_keyspace_files(1, state_files).expect("the unused files are free again");
+        drop((keyspace, clients));
+
+        let waiting = std::thread::spawn(move || reserve_keyspace_files(2, table_files));
+        drop(reservation);
+        let result = waiting.join().expect("it does not panic");
+        assert!(result.is_ok(), "the unused files are free again: {result:?}");
     }
 
     #[test]

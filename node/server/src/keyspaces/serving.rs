@@ -12,7 +12,7 @@ use engine::drain::give_up_leadership;
 use engine::requests::RequestHandle;
 use paxos::MemberId;
 use prometheus::Registry;
-use resources::limits::{MAX_CONCURRENT_OPENS, count_entries, reserve_keyspace_files};
+use resources::limits::{MAX_CONCURRENT_OPENS, reserve_keyspace_files};
 use settings::Settings;
 use settings::keyspace::KeyspaceRecord;
 use storage::machine::replica_may_stop;
@@ -197,7 +197,7 @@ fn open(shared: &KeyspaceContext, record: &KeyspaceRecord) -> Result<RunningKeys
         )));
     }
     let opening = MAX_CONCURRENT_OPENS - shared.openings.available_permits();
-    let _reservation = reserve_keyspace_files(opening, count_entries(&settings.data_dir.join("state")))
+    let _reservation = reserve_keyspace_files(opening, count_table_files(&settings.data_dir))
         .map_err(|error| FatalError(error.to_string()))?;
     let (shut, shutting) = watch::channel(false);
     let (stop, stopping) = watch::channel(false);
@@ -227,6 +227,14 @@ fn open(shared: &KeyspaceContext, record: &KeyspaceRecord) -> Result<RunningKeys
         shut,
         stop,
     })
+}
+
+/// Returns the number of SST and blob files of the keyspace in `data_dir`. Unreadable directories count as empty.
+fn count_table_files(data_dir: &Path) -> usize {
+    let databases = ["journal", "state"].map(|name| std::fs::read_dir(data_dir.join(name)));
+    let entries = databases.into_iter().flatten().flatten().flatten();
+    let is_table = |path: &Path| path.extension().is_some_and(|kind| kind == "sst" || kind == "blob");
+    entries.filter(|entry| is_table(&entry.path())).count()
 }
 
 impl RunningKeyspace {
