@@ -169,9 +169,12 @@ impl TailRepeater {
         if oldest > silence.since || now.duration_since(silence.since) > MAX_SILENCE {
             return None;
         }
+        let budget = self.connection.stats().path.cwnd as f64 * WINDOW_SHARE;
+        // Make room for two copies. The writes before the silence are the most likely to have arrived.
+        while self.tail.bytes.len() as f64 > budget / 2.0 && self.tail.pop_oldest(|written| written < silence.since) {}
         let datagrams = self.tail.encode();
         let bytes: usize = datagrams.iter().map(|datagram| datagram.len() + PACKET_OVERHEAD).sum();
-        let budget_share = bytes as f64 / (self.connection.stats().path.cwnd as f64 * WINDOW_SHARE);
+        let budget_share = bytes as f64 / budget;
         if budget_share > 1.0 {
             return None;
         }
