@@ -211,7 +211,7 @@ def parse() -> argparse.Namespace:
         metavar="SECONDS,...",
         help="the lengths of short outages; repeat one for more rounds [default: %(default)s]",
     )
-    parser.add_argument("--keyspaces", type=int, default=0, help="idle keyspaces at home in Virginia, during both outages [default: none]")
+    parser.add_argument("--keyspaces", type=int, default=0, help="idle keyspaces in both outages [default: none]")
     parser.add_argument("--minutes", type=float, default=10, help="[default: %(default)g]")
     parser.add_argument("--jobs", type=int, default=1, help="clusters that run at the same time [default: %(default)s]")
     add_cluster_options(parser, any_system=False)
