@@ -11,7 +11,7 @@ mod supervisor;
 
 use std::fs::File;
 use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -34,6 +34,8 @@ use supervisor::Supervisor;
 
 /// Extra time to wait for a response, on top of the node's own timeout.
 const RESPONSE_GRACE_PERIOD: Duration = Duration::from_secs(5);
+/// How long to wait for a connection over loopback before trying the other address family.
+const LOOPBACK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Moves a node's clients to other nodes before it is stopped
 ///
@@ -222,14 +224,16 @@ fn resolve_target(arguments: &Arguments, settings: Option<&Settings>) -> (String
 }
 
 /// Returns the address at which a local process can connect to a listener. A wildcard address becomes the loopback
-/// address.
+/// address. `[::]` covers both address families, and a machine may have either one disabled.
 fn local_address(listen: SocketAddr) -> SocketAddr {
-    let address = match listen.ip() {
-        IpAddr::V4(address) if address.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
-        IpAddr::V6(address) if address.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
-        address => address,
-    };
-    SocketAddr::new(address, listen.port())
+    let ipv4 = SocketAddr::from((Ipv4Addr::LOCALHOST, listen.port()));
+    let ipv6 = SocketAddr::from((Ipv6Addr::LOCALHOST, listen.port()));
+    let connects = |address| TcpStream::connect_timeout(&address, LOOPBACK_TIMEOUT).is_ok();
+    match listen.ip() {
+        address if !address.is_unspecified() => listen,
+        IpAddr::V6(_) if connects(ipv6) || !connects(ipv4) => ipv6,
+        _ => ipv4,
+    }
 }
 
 #[cfg(test)]
@@ -283,11 +287,18 @@ mod tests {
     fn a_node_that_listens_everywhere_is_reached_over_loopback() {
         for (listen, reached) in [
             ("0.0.0.0:7480", "127.0.0.1:7480"),
-            ("[::]:7480", "[::1]:7480"),
+            ("[::]:0", "[::1]:0"),
             ("10.1.0.1:7480", "10.1.0.1:7480"),
         ] {
             let listen: SocketAddr = listen.parse().expect("an address");
             assert_eq!(local_address(listen).to_string(), reached);
         }
+    }
+
+    #[test]
+    fn a_node_that_listens_on_both_families_is_reached_over_the_one_that_works() {
+        let only_ipv4 = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let address = only_ipv4.local_addr().expect("it is bound");
+        assert_eq!(local_address((Ipv6Addr::UNSPECIFIED, address.port()).into()), address);
     }
 }
