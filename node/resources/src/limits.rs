@@ -21,6 +21,9 @@ use crate::cgroup;
 pub const MAX_CONCURRENT_OPENS: usize = 4;
 /// The number of files that a keyspace keeps open, excluding SST and blob files.
 const KEYSPACE_FILES: usize = 16;
+/// The number of SST files that even a small keyspace gains before RocksDB merges them: 8 in its state, and 4 in its
+/// journal.
+const UNMERGED_TABLE_FILES: usize = 12;
 /// The number of threads per keyspace, including its readers.
 const KEYSPACE_THREADS: usize = 32;
 /// The minimum number of free threads for a node to start. With fewer, RocksDB would abort the process without a
@@ -120,14 +123,16 @@ pub fn are_files_scarce() -> bool {
 pub enum ResourceLimitError {
     /// Too few file descriptors are left.
     #[error(
-        "the node may open {limit} files and has {open} open, which leaves too few for another keyspace. Raise the hard limit \
-         (LimitNOFILE of systemd, ulimit -Hn) and restart the node"
+        "the node may open {limit} files and has {open} open, but needs {needed} more for its keyspaces and reserves. \
+         Raise the hard limit (LimitNOFILE of systemd, ulimit -Hn) and restart the node"
     )]
     OpenFiles {
         /// The limit on open files.
         limit: usize,
         /// The number of open files.
         open: usize,
+        /// The number of files that must be free.
+        needed: usize,
     },
     /// Too few threads can be started.
     #[error("the node may start {free} more threads, which is too few for another keyspace. {THREAD_LIMIT_ADVICE}")]
@@ -137,13 +142,17 @@ pub enum ResourceLimitError {
     },
 }
 
-/// Checks that the process can open `keyspaces` more empty keyspaces.
+/// Checks that the process can hold one more keyspace beside `existing` ones, also when all have gained SST files, and
+/// when a restart opens several at once.
 ///
 /// # Errors
 /// Returns [`ResourceLimitError::OpenFiles`] or [`ResourceLimitError::Threads`] for the limit that is too low.
-pub fn check_keyspace_limits(keyspaces: usize) -> Result<(), ResourceLimitError> {
-    OTHER_FILES.lock().check_room(keyspaces * KEYSPACE_FILES)?;
-    check_thread_limit(keyspaces)
+pub fn check_new_keyspace(existing: usize) -> Result<(), ResourceLimitError> {
+    let growth = (existing + 1) * UNMERGED_TABLE_FILES;
+    OTHER_FILES
+        .lock()
+        .check_room(MAX_CONCURRENT_OPENS * KEYSPACE_FILES + growth)?;
+    check_thread_limit(MAX_CONCURRENT_OPENS)
 }
 
 /// Reserves the files for one of `opening` keyspaces that are being opened, which has `table_files` SST and blob
@@ -238,7 +247,7 @@ impl OtherFiles {
         }
         match self.usage(Duration::ZERO) {
             present if present.free() >= needed => Ok(()),
-            FileUsage { limit, open } => Err(ResourceLimitError::OpenFiles { limit, open }),
+            FileUsage { limit, open } => Err(ResourceLimitError::OpenFiles { limit, open, needed }),
         }
     }
 }
@@ -315,7 +324,7 @@ mod tests {
         let before = usage();
         let table_files = before.free() - 2 * before.reserve() - 2 * KEYSPACE_FILES;
         let reservation = reserve_keyspace_files(1, table_files).expect("the files fit");
-        let second = check_keyspace_limits(2);
+        let second = check_new_keyspace(1);
         assert!(
             matches!(second, Err(ResourceLimitError::OpenFiles { .. })),
             "{second:?}"

@@ -16,7 +16,7 @@ const KEYSPACE_COUNT: usize = 10;
 const OPEN_FILE_LIMIT: usize = 190;
 
 /// Waits until the node is ready, and returns the reason for each keyspace that it does not serve.
-async fn unserved_when_ready(cluster: &Cluster) -> Vec<String> {
+async fn unserved_when_ready(cluster: &Cluster, keyspaces: usize) -> Vec<String> {
     let node = &cluster.members[0];
     retry_until_ok(cluster, async || match node.get("/readyz").await {
         Some(page) if page == "ok\n" => Ok(()),
@@ -25,7 +25,7 @@ async fn unserved_when_ready(cluster: &Cluster) -> Vec<String> {
     .await;
     let page = node.get("/v1/keyspaces").await.expect("it answers");
     let all: Vec<KeyspaceStatus> = serde_json::from_str(&page).expect("a list");
-    assert_eq!(all.len(), KEYSPACE_COUNT + 1, "{page}");
+    assert_eq!(all.len(), keyspaces + 1, "{page}");
     all.into_iter().filter_map(|shown| shown.unserved).collect()
 }
 
@@ -65,7 +65,7 @@ async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_survives_it
         let mut client = retry_until_ok(&cluster, async || super::client(port).await).await;
         client.put(put("k", "v")).await.err()
     };
-    let (refused, unserved) = tokio::join!(first_client, unserved_when_ready(&cluster));
+    let (refused, unserved) = tokio::join!(first_client, unserved_when_ready(&cluster, KEYSPACE_COUNT));
     assert!(
         refused
             .as_ref()
@@ -79,7 +79,7 @@ async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_survives_it
     node.stop();
     (node.ulimit, node.arguments) = (Some(format!("-n {OPEN_FILE_LIMIT}")), Vec::new());
     node.start(false);
-    let refused = unserved_when_ready(&cluster).await;
+    let refused = unserved_when_ready(&cluster, KEYSPACE_COUNT).await;
     assert!((1..KEYSPACE_COUNT).contains(&refused.len()), "{refused:?}");
     let limit = format!("may open {OPEN_FILE_LIMIT} files");
     assert!(refused.iter().all(|reason| reason.contains(&limit)), "{refused:?}");
@@ -106,4 +106,30 @@ async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_survives_it
     assert!(!node.read_log().contains("Too many open files"), "{}", node.read_log());
     drop(crowd);
     cluster.members[0].stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_reopens_as_many_keyspaces_as_its_file_limit_lets_it_create() {
+    const LIMIT: usize = 400;
+    let mut cluster = Cluster::prepare(1, "majority");
+    cluster.members[0].ulimit = Some(format!("-n {LIMIT}"));
+    cluster.bootstrap().await;
+    let mut count = 0;
+    let refusal = loop {
+        let name = format!("tenant-{count}");
+        let created = synod(&cluster, &["keyspace", "create", &name, "--home", "region-1"]).await;
+        if !created.status.success() {
+            break String::from_utf8_lossy(&created.stderr).into_owned();
+        }
+        count += 1;
+    };
+    assert!(count > 3 && refusal.contains("LimitNOFILE"), "{count}: {refusal}");
+
+    // Each restart adds SST files to every keyspace, until RocksDB merges them.
+    for restart in 1..=9 {
+        cluster.members[0].stop();
+        cluster.members[0].start(false);
+        let unserved = unserved_when_ready(&cluster, count).await;
+        assert_eq!(unserved, Vec::<String>::new(), "after restart {restart}");
+    }
 }

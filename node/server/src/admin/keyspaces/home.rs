@@ -9,7 +9,7 @@ use engine::capacity::admit_keyspace;
 use engine::peer_versions;
 use engine::requests::RequestHandle;
 use quorum::{Configuration, Epoch, Member, Proposal};
-use resources::limits::{MAX_CONCURRENT_OPENS, check_keyspace_limits};
+use resources::limits::check_new_keyspace;
 use settings::keyspace::{DEFAULT, check_name};
 use settings::restored::RESTORE_EPOCH;
 use status::NodeStatus;
@@ -93,8 +93,8 @@ impl KeyspaceAdmin {
                  that does not need them"
             ))
         })?;
-        // Leave enough resources for a restart, which opens several keyspaces at once.
-        check_keyspace_limits(MAX_CONCURRENT_OPENS).map_err(KeyspaceError::permanent)?;
+        // The catalogue lacks `default`.
+        check_new_keyspace(known.catalogue.len() + 1).map_err(KeyspaceError::permanent)?;
         admit_keyspace(&status, &genesis).map_err(KeyspaceError::permanent)?;
         let id = random_u64();
         Ok(Some((Keyspace::new(name, id, home, genesis), rule)))
