@@ -6,6 +6,8 @@
 //!
 //! Epochs and cluster IDs do not decide this. Leaders and interrupted commands advance the epoch without a conflict,
 //! and a restored cluster has a new ID and other epochs, but may have the same members.
+//!
+//! A node's settings file has the same keys, and counts as an export of the initial configuration.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -75,6 +77,9 @@ pub enum OriginError {
         /// The changes. There is at least one.
         undone: Vec<LaterChange>,
     },
+    /// A node's settings file lacks the members with these names.
+    #[error("it is a settings file, which lists only the initial members, and would remove {}", .0.join(", "))]
+    SettingsOmitMembers(Vec<String>),
 }
 
 /// A change that was made after an export.
@@ -179,6 +184,23 @@ impl Origin {
         }
         Ok(())
     }
+}
+
+/// Decides whether a node's settings file may be applied without a confirmation. `initial` is the origin of an export
+/// of the initial configuration.
+///
+/// Nothing proves that the file ever listed a member, so an omission is never taken for an edit.
+///
+/// # Errors
+/// Fails if the file would remove a member, is from another log, or would undo later changes.
+pub fn check_settings_file(initial: &Origin, change: &FileChange<'_>) -> Result<(), OriginError> {
+    let members = change.present.members().iter();
+    let omitted = members.filter(|member| change.next.member(member.node).is_none());
+    let names = Vec::from_iter(omitted.map(|member| member.name.clone()));
+    if !names.is_empty() && !mutated(ControlMutant::OutdatedExportApplied) {
+        return Err(OriginError::SettingsOmitMembers(names));
+    }
+    initial.check(change)
 }
 
 /// Returns the differences in which the file still has what was exported.
@@ -389,6 +411,23 @@ mod tests {
         ] {
             assert_eq!(undone(&origin(), present, file), expected, "{present} to {file}");
         }
+    }
+
+    #[test]
+    fn a_settings_file_removes_no_member_and_undoes_no_change() {
+        let check = |present, file| {
+            check_settings_file(&origin(), &change(&configuration(3, present), &configuration(4, file)))
+        };
+        assert_eq!(check("majority: 1 2 3", "counts 3/2: 1 2 3 4"), Ok(()));
+        for (present, file, omitted) in [
+            ("majority: 1 2 3 4", "majority: 1 2 3", "n4"),
+            ("majority: 1 2 3", "majority: 1 2", "n3"),
+        ] {
+            let expected = OriginError::SettingsOmitMembers(vec![omitted.to_owned()]);
+            assert_eq!(check(present, file), Err(expected));
+        }
+        let returning = check("majority: 1 2", "majority: 1 2 3");
+        assert!(matches!(returning, Err(OriginError::Outdated { .. })), "{returning:?}");
     }
 
     #[test]

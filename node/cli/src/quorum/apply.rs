@@ -14,7 +14,7 @@ use client::survey::admin::{AdminCredentials, keyspace_of};
 use client::survey::cluster_status::Endpoints;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use control::assessment::Risk;
-use control::export::{FileChange, Origin};
+use control::export::{FileChange, Origin, check_settings_file};
 use control::join::find_removed_quorum;
 use control::member_names::check_names;
 use quorum::{ChangeObstacle, Configuration, Member, SystemSpec};
@@ -30,7 +30,7 @@ use super::comparison::ConfigComparison;
 use super::learners::{PromotionAdvice, cluster_view};
 use super::show::activation_status;
 use super::steps::Reconfiguration;
-use super::target::{system_text, target_with_chooser, with_system};
+use super::target::{is_settings_file, string_value, system_text, target_with_chooser, with_system};
 use super::{export, grid, lost_voters, origin, outcome, region_names};
 use crate::keyspace_client::end_goal;
 use crate::output::{exit_code, invalid_usage, is_json, print_step};
@@ -47,7 +47,8 @@ members. --system, or a file with another `system`, ends the goal.
 
 An exported file records its cluster, keyspace, epoch and values in a comment. It is rejected if it is from another \
 cluster or keyspace, or if a value that you have not edited would undo a later change. After a change, the command \
-updates that comment in the file, so that you can edit and apply the file again.
+updates that comment in the file, so that you can edit and apply the file again. A node's settings file counts as an \
+export of the initial configuration, and is also rejected if it would remove a member.
 
 The system `grid` makes each region a row, or each zone if there is only one region. It shows the variants of that \
 grid, and takes the one that survives most.
@@ -74,7 +75,7 @@ pub(super) struct ApplyArgs {
     /// The new quorum system, instead of a file
     #[arg(long, value_name = "SYSTEM", conflicts_with = "file")]
     system: Option<String>,
-    /// Applies an exported file even if it undoes later changes, or is from another cluster
+    /// Applies an exported file or a settings file even if it undoes later changes, or is from another cluster
     #[arg(long, conflicts_with = "system")]
     overwrite: bool,
     /// Shows the effect of the change without making it
@@ -147,7 +148,7 @@ fn apply_text(apply: &ApplyArgs, name: &str, text: &str) -> Result<()> {
         names_system,
     };
     if !apply.overwrite {
-        check_origin(name, text, &requested)?;
+        check_origin(name, text, &requested, &live)?;
     }
     // Nodes of 0.6.0 do not check the names themselves.
     check_names(before.members(), after.members(), live.most_current().genesis.as_ref())?;
@@ -178,12 +179,27 @@ fn apply_text(apply: &ApplyArgs, name: &str, text: &str) -> Result<()> {
 }
 
 /// Fails if the file was exported from another log, or would undo later changes.
-fn check_origin(name: &str, text: &str, change: &FileChange<'_>) -> Result<()> {
+fn check_origin(name: &str, text: &str, change: &FileChange<'_>, live: &ClusterStatus) -> Result<()> {
     let reject = |reason: &dyn Display| {
-        anyhow!("{name} is rejected: {reason}. Export and edit it again, or pass --overwrite to apply it as it is")
+        anyhow!(
+            "{name} is rejected: {reason}. Edit the output of `synod quorum show --export` instead, or pass \
+             --overwrite to apply the file as it is"
+        )
     };
     let Some(origin) = origin::read(text).map_err(|error| reject(&error))? else {
-        return Ok(());
+        let values = document::parse(name, text).0;
+        if !is_settings_file(&values) {
+            return Ok(());
+        }
+        let genesis = live
+            .most_current()
+            .genesis
+            .clone()
+            .map(Configuration::new)
+            .transpose()?;
+        let cluster = string_value(&values, "cluster").unwrap_or(change.cluster);
+        let initial = Origin::new(cluster, DEFAULT, genesis.as_ref().unwrap_or(change.present));
+        return check_settings_file(&initial, change).map_err(|error| reject(&error));
     };
     origin.check(change).map_err(|error| reject(&error))?;
 

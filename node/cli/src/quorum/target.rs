@@ -14,6 +14,12 @@ use super::grid;
 /// The keys that keep their current values if a file omits them.
 const INHERITED_KEYS: [&str; 3] = ["system", "alpha", "member"];
 
+/// Returns whether a parsed file is a node's settings file: it has more than the keys of a configuration.
+pub(super) fn is_settings_file(values: &Map<String, Value>) -> bool {
+    let is_configuration_key = |key: &str| INHERITED_KEYS.contains(&key) || ["epoch", KEYSPACE_KEY].contains(&key);
+    !values.keys().all(|key| is_configuration_key(key))
+}
+
 /// Parses `text` into the configuration that follows `now`, taking omitted values from `now`.
 ///
 /// On failure, returns every error with its line number.
@@ -97,7 +103,7 @@ pub(super) fn system_text(values: &Map<String, Value>) -> Option<&str> {
     string_value(values, "system")
 }
 
-fn string_value<'v>(table: &'v Map<String, Value>, key: &str) -> Option<&'v str> {
+pub(super) fn string_value<'v>(table: &'v Map<String, Value>, key: &str) -> Option<&'v str> {
     match &table.get(key)?.kind {
         ValueKind::String(text) => Some(text),
         _ => None,
