@@ -12,6 +12,7 @@
 //! | `63a90444.tar.xz` | build 63a90444: likewise | up to state 10, commands 8 |
 //! | `63a90444-recovered.tar.xz` | build 63a90444: 2+2 nodes, recovered without n3 (fenced) and n4 | `recovery.json` |
 //! | `137e5712.tar.xz` | build 137e5712: like `63a90444.tar.xz` | up to state 10, commands 9 |
+//! | `eb716fb0.tar.xz` | build eb716fb0: likewise | the same |
 //! | `empty-0.4.0.snap` | build 04ea1173: a backup of slot 0 | backups 1 |
 //!
 //! The first log contains a change of the quorum system and a change of a role, and its store is compacted at revision 77.
@@ -133,6 +134,7 @@ async fn leases_and_users_of_a_release_are_there() {
     assert_leases_and_users("04ea1173", [0x1ebc_aad1_36fa_d56f, 0x5ec9_9fc6_a6bc_aa19]).await;
     assert_leases_and_users("63a90444", [0x7164_eaf5_5e32_d960, 0x76a9_adb2_decc_84f0]).await;
     assert_leases_and_users("137e5712", [0x2758_8d71_0cbe_a617, 0x7fca_d068_0ede_1ba1]).await;
+    assert_leases_and_users("eb716fb0", [0x4f0f_d8fc_38ef_c48e, 0x7f81_879d_2c5c_d5b2]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -165,7 +167,7 @@ async fn keyspaces_of_a_release_keep_their_large_values_rate_limit_and_read_mode
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn keyspaces_of_a_release_keep_their_goal_and_placement() {
-    for release in ["b010ee19", "04ea1173", "63a90444", "137e5712"] {
+    for release in ["b010ee19", "04ea1173", "63a90444", "137e5712", "eb716fb0"] {
         let listed = assert_keyspaces(release, ["orders", "flags", "restored", "goal", "placed"]).await;
         assert!(listed["orders"].write_limit.is_some());
         assert!(listed["flags"].read_everywhere);
@@ -183,6 +185,7 @@ async fn the_continuous_backup_of_a_release_is_verified_and_restored() {
     assert_archive_restores("04ea1173").await;
     assert_archive_restores("63a90444").await;
     assert_archive_restores("137e5712").await;
+    assert_archive_restores("eb716fb0").await;
 }
 
 async fn assert_archive_restores(release: &str) {
