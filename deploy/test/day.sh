@@ -81,7 +81,8 @@ found() {
         -e 's/ap-northeast-1a$/& --node 10.3.0.2,ap-northeast-1,ap-northeast-1b/'
     sed -i "/^\[listen\]/a keyspaces = \"$(IFS=,; echo "${ports[*]}")\"" example/n?/synod.toml
     PATH=$PWD/earlier:$PATH follow docs/install/machines.md systemd/install
-    follow docs/install/machines.md SYNOD_BOOTSTRAP
+    follow docs/install/machines.md 'systemctl enable'
+    follow docs/install/machines.md 'synod bootstrap'
     follow docs/install/machines.md 'etcdctl put'
     follow docs/operating/status.md 'export SYNOD_ENDPOINTS'
     for name in "${keyspaces[@]:0:4}"; do

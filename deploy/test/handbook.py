@@ -32,12 +32,22 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 # Each page continues with the cluster that the previous page left.
 TASKS = ["operating/backup", "operating/restore", "operating/status", "operating/restarts"]
 TASKS += ["outages/troubleshooting", "outages/full-disk", "operating/change-quorums"]
-TASKS += ["operating/add-node", "operating/replace-node", "operating/remove-node", "operating/certificates"]
+TASKS += ["operating/add-node", "operating/replace-node", "operating/remove-node"]
+TASKS += ["operating/security", "operating/certificates"]
 PAGES = ["docs/install/machines.md", *(f"docs/{task}.md" for task in TASKS)]
 DESK = "10.0.0.1"
 INSIDE = "SYNOD_HANDBOOK_INSIDE"
 # The timeout of the whole run, in seconds. Pages wait for nodes to become ready, however long that takes.
 PATIENCE = 900
+
+# The checks after a page, for what its commands do not show.
+REJECTED = "if {} etcdctl put intruder here; then false; fi; etcdctl get hello"
+CHECKS = {
+    "docs/install/machines.md": REJECTED.format("env -u ETCDCTL_CERT -u ETCDCTL_KEY"),
+    "docs/operating/certificates.md": REJECTED.format(
+        "ETCDCTL_CERT=example/ca/client-billing.pem ETCDCTL_KEY=example/ca/client-billing.key"
+    ),
+}
 
 SSH = """#!/bin/bash
 # ssh [-n] [USER@]HOST [COMMAND …]
@@ -117,6 +127,8 @@ def pasted(pages: list[str]) -> list[str]:
         for line, commands in blocks(page):
             lines.append(f"echo; echo '=== {page}, line {line}' >&2; place='{page}, line {line}'")
             lines.append(commands)
+        if page in CHECKS:
+            lines.append(f"place='the check after {page}'; {CHECKS[page]}")
     return lines
 
 

@@ -25,8 +25,9 @@ cd "$work"
 hosts=([1]=10.1.0.1 10.1.0.2 10.2.0.1 10.2.0.2 10.3.0.1)
 ip link set lo up
 for host in "${hosts[@]}"; do ip address add "$host/32" dev lo; done
-"$synod" init example --tls --survive region --node=10.1.0.{1,2},us --node=10.2.0.{1,2},eu --node=10.3.0.1,ap >/dev/null
+"$synod" init example --survive region --node=10.1.0.{1,2},us --node=10.2.0.{1,2},eu --node=10.3.0.1,ap >/dev/null
 export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=https://127.0.0.1:2379 ETCDCTL_CACERT=$work/example/ca/ca.pem
+export ETCDCTL_CERT=$work/example/ca/client-root.pem ETCDCTL_KEY=$work/example/ca/client-root.key
 
 # start NODE [OPTION...]
 start() {
@@ -57,6 +58,8 @@ is_served_by() {
 for node in "${!hosts[@]}"; do start "$node" --bootstrap; done
 mount -t tmpfs tmpfs /etc/haproxy
 cp example/ca/ca.pem /etc/haproxy/synod-ca.pem
+"$synod" certs client --dir example --name haproxy --offline >/dev/null
+cat example/ca/client-haproxy.{pem,key} >/etc/haproxy/synod-client.pem
 haproxy -db -f "$config" >haproxy.log 2>&1 &
 eventually "the proxy accepts writes" etcdctl put key value
 # Without keep-alives, only the proxy can move this client.

@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use clap::Subcommand;
 use layout::certs::{CertificateAuthority, CertificateFiles, CertsError};
-use layout::{CA_DIR, find_previous_certificates};
+use layout::{CA_DIR, find_previous_certificates, ignore_secrets};
 use quorum::NodeId;
 use serde_json::json;
 use transport::Identity;
@@ -144,7 +144,9 @@ pub(super) fn run(args: Args) -> Result<()> {
     match args.command {
         Command::Ca(args) => {
             let files = CertificateFiles::for_ca(&args.dir);
-            CertificateAuthority::create(&args.cluster, args.days)?.write(&args.dir, args.force)?;
+            let authority = CertificateAuthority::create(&args.cluster, args.days)?;
+            ignore_secrets(&args.dir)?;
+            authority.write(&args.dir, args.force)?;
             let (certificate, key) = (files.certificate.display(), files.key.display());
             print_written(
                 &files,
@@ -168,6 +170,7 @@ pub(super) fn run(args: Args) -> Result<()> {
                 None => CertificateAuthority::load_any(&args.dir)?,
             };
             let issued = authority.issue_client(&args.name, args.days)?;
+            ignore_secrets(&args.dir)?;
             let files = issued.write_client(&args.dir, &args.name, args.force)?;
             warnings.extend(authority.expiry_warning(args.days));
             print_written(&files, &format!(" for client {}", args.name), &warnings);
@@ -188,6 +191,7 @@ fn issue_node(args: &NodeArgs, mut warnings: Vec<String>) -> Result<(), CertsErr
         args.host.clone()
     };
     let issued = authority.reissue(&identity, &hosts, args.days, &previous)?;
+    ignore_secrets(&args.dir)?;
     let files = issued.write(&args.dir, &identity, args.force)?;
     warnings.extend(authority.expiry_warning(args.days));
     let dropped = Vec::from_iter(known.into_iter().filter(|host| !hosts.contains(host)));

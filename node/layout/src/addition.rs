@@ -21,7 +21,7 @@ use crate::port_choice::{choose_addresses, loopback_family, ports_on};
 use crate::settings_file::HEADER;
 use crate::staged_file::{StagedFile, sync};
 use crate::template::Template;
-use crate::{CERTIFICATES_DIR, ClusterDirectory, LayoutError, NodeLayout, Ports, SETTINGS_FILE};
+use crate::{CERTIFICATES_DIR, ClusterDirectory, LayoutError, NodeLayout, Ports, SETTINGS_FILE, ignore_secrets};
 
 /// The directory that holds those of the new nodes until all are complete.
 const STAGING_DIR: &str = ".new-node";
@@ -62,7 +62,12 @@ pub struct AddedNode {
 
 impl ClusterDirectory {
     /// Writes the directories of nodes that join when they start. If one node cannot be added, none is.
-    pub fn add_nodes(&mut self, new: &[NewNode<'_>]) -> Result<Vec<AddedNode>, LayoutError> {
+    /// `protections` has the settings that a new node must get, each with the name of a member that runs with it.
+    pub fn add_nodes(
+        &mut self,
+        new: &[NewNode<'_>],
+        protections: &BTreeMap<String, String>,
+    ) -> Result<Vec<AddedNode>, LayoutError> {
         let (members, addresses) = (self.read_members()?, self.peer_addresses());
         let mut active = addresses.clone();
         active.retain(|node, _| self.is_active(*node));
@@ -70,6 +75,7 @@ impl ClusterDirectory {
         for new in new {
             self.check_host(new, &members, &active)?;
             let template = Template::select(&members, new.region);
+            template.check_protections(protections)?;
             let neighbours = ports_on(new.host, active.values());
             let mut taken = neighbours.clone();
             // On this machine, a removed node may still be running.
@@ -83,6 +89,7 @@ impl ClusterDirectory {
             active.insert(number, added.layout.member.address.clone());
             planned.push((added, template));
         }
+        ignore_secrets(&self.ca_dir)?;
         let staging = self.root.join(STAGING_DIR);
         // An interrupted command may have left this directory. If it cannot be removed, creating it reports the error.
         let _ = fs::remove_dir_all(&staging);
@@ -201,6 +208,7 @@ impl ClusterDirectory {
         let (_, trusted) = self.updated_trust(&added.template)?;
         create_dir(dir, 0o755)?;
         copy_shared_files(&added.template.join(CERTIFICATES_DIR), &dir.join(CERTIFICATES_DIR))?;
+        self.update_list_copy(dir)?;
         issued.write_to(&CertificateFiles::in_node_dir(dir), true)?;
         let text = format!(
             "{HEADER}# This node asks the nodes in self_join.seeds to admit it. [[member]] lists the initial members.\n\n\

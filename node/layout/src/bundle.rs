@@ -14,13 +14,17 @@ const DASHES: &str = "-----";
 
 /// Splits a bundle into the certificates that `selects` accepts, and the rest.
 pub(crate) fn split(bundle: &str, selects: impl Fn(&CertificateSummary) -> bool) -> (String, String) {
+    sections(bundle).partition(|section| parse(section).iter().any(&selects))
+}
+
+/// Returns the sections of a bundle, each with the text before it.
+pub(crate) fn sections(bundle: &str) -> impl Iterator<Item = String> {
     let mut rest = bundle.trim_start_matches('\u{feff}').trim_end();
-    let blocks = std::iter::from_fn(|| {
-        let block;
-        (block, rest) = rest.split_at(find_section_end(rest).unwrap_or(rest.len()));
-        (!block.is_empty()).then(|| format!("{}\n", block.trim()))
-    });
-    blocks.partition(|block| parse(block).iter().any(&selects))
+    std::iter::from_fn(move || {
+        let section;
+        (section, rest) = rest.split_at(find_section_end(rest).unwrap_or(rest.len()));
+        (!section.is_empty()).then(|| format!("{}\n", section.trim()))
+    })
 }
 
 /// Returns the offset after the first section of any type, so that a revocation list is not removed with the next CA.

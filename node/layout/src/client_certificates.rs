@@ -13,19 +13,23 @@ use transport::trust_file::RevocationList;
 use x509_parser::prelude::{FromDer, X509Name};
 
 use crate::certs::{
-    CLOCK_SKEW_ALLOWANCE, CertificateFiles, CertsError, DAY, IssuedCertificate, ca_common_name, file_error,
+    CLOCK_SKEW_ALLOWANCE, CertificateAuthority, CertificateFiles, CertsError, DAY, IssuedCertificate, ca_common_name,
+    file_error,
 };
 use crate::inspect::{CertificateSummary, format_name, to_hex};
 use crate::staged_file::StagedFile;
-use crate::{ClusterDirectory, LayoutError, bundle};
+use crate::{CERTIFICATES_DIR, ClusterDirectory, LayoutError, bundle};
 
-/// The certificate revocation list (CRL).
+/// The client whose certificate `synod init` issues. Under this name, it keeps its access once authentication is on.
+pub const ROOT_CLIENT: &str = "root";
+
+/// The certificate revocation list (CRL), beside the CA and among the certificates of each node.
 pub(crate) const CRL_FILE: &str = "crl.pem";
 /// The client certificates that were overwritten before their expiry. They stay valid until they are revoked.
 const REPLACED_FILE: &str = "replaced-clients.pem";
 
 /// The Unix time of each revocation, by serial number.
-type RevokedSerials = BTreeMap<Vec<u8>, u64>;
+pub(crate) type RevokedSerials = BTreeMap<Vec<u8>, u64>;
 
 impl IssuedCertificate {
     /// Writes the files of the client `name` beside the CA. A certificate that it overwrites can still be revoked.
@@ -38,6 +42,35 @@ impl IssuedCertificate {
             StagedFile::commit(&[StagedFile::replacing(&path, &unexpired, 0o644)?])?;
         }
         self.write_to(&files, force).map(|()| files)
+    }
+}
+
+impl CertificateAuthority {
+    /// Returns a revocation list with these certificates, in PEM.
+    pub(crate) fn sign_revocations(&self, revoked: &RevokedSerials) -> Result<String, CertsError> {
+        let date = |since_epoch: Duration| rcgen::date_time_ymd(1970, 1, 1) + since_epoch;
+        let entry = |(serial, at): (&Vec<u8>, &u64)| RevokedCertParams {
+            serial_number: SerialNumber::from_slice(serial),
+            revocation_time: date(Duration::from_secs(*at)),
+            reason_code: None,
+            invalidity_date: None,
+        };
+        let (now, days) = (unix_time(), u32::try_from(self.remaining_days()).unwrap_or_default());
+        let params = CertificateRevocationListParams {
+            this_update: date(now - CLOCK_SKEW_ALLOWANCE),
+            // Nothing publishes the list regularly, so it lasts as long as the CA.
+            next_update: date(now + DAY * (days + 1)),
+            crl_number: (revoked.len() as u64).into(),
+            issuing_distribution_point: None,
+            revoked_certs: revoked.iter().map(entry).collect(),
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        Ok(params.signed_by(&self.issuer()?)?.pem()?)
+    }
+
+    /// Returns whether a list has the name of this CA, which all CAs of one cluster share.
+    fn is_named_in(&self, list: &RevocationList) -> bool {
+        X509Name::from_der(&list.issuer).is_ok_and(|(_, issuer)| format_name(&issuer) == ca_common_name(self.cluster()))
     }
 }
 
@@ -73,8 +106,8 @@ impl ClusterDirectory {
         Ok(self.read_revoked()?.keys().map(|serial| to_hex(serial)).collect())
     }
 
-    /// Adds client certificates to the revocation list, and returns its path.
-    pub fn revoke(&self, certificates: &[CertificateSummary]) -> Result<PathBuf, LayoutError> {
+    /// Adds client certificates to the revocation list. Returns its path, and those of the nodes' updated copies.
+    pub fn revoke(&self, certificates: &[CertificateSummary]) -> Result<(PathBuf, Vec<PathBuf>), LayoutError> {
         let (mut revoked, now) = (self.read_revoked()?, unix_time());
         for one in certificates {
             if let Some(identity) = &one.identity {
@@ -85,27 +118,56 @@ impl ClusterDirectory {
             }
             revoked.entry(one.serial.clone()).or_insert(now.as_secs());
         }
-        let date = |since_epoch: Duration| rcgen::date_time_ymd(1970, 1, 1) + since_epoch;
-        let entry = |(serial, at): (&Vec<u8>, &u64)| RevokedCertParams {
-            serial_number: SerialNumber::from_slice(serial),
-            revocation_time: date(Duration::from_secs(*at)),
-            reason_code: None,
-            invalidity_date: None,
+
+        let (path, list) = (self.ca_dir.join(CRL_FILE), self.ca.sign_revocations(&revoked)?);
+        let (mut staged, mut copies) = (vec![StagedFile::replacing(&path, &list, 0o644)?], Vec::new());
+        for (_, dir) in self.current_dirs().filter(|(node, _)| !self.is_removed(**node)) {
+            let copy = dir.join(CERTIFICATES_DIR).join(CRL_FILE);
+            if copy.exists() {
+                staged.push(self.stage_list_copy(&copy, &list, &revoked)?);
+                copies.push(copy);
+            }
+        }
+        StagedFile::commit(&staged)?;
+        Ok((path, copies))
+    }
+
+    /// Brings the copy of the revocation list in a node's directory up to date, if it has one.
+    pub(crate) fn update_list_copy(&self, node_dir: &Path) -> Result<(), CertsError> {
+        let copy = node_dir.join(CERTIFICATES_DIR).join(CRL_FILE);
+        match bundle::read_optional(&self.ca_dir.join(CRL_FILE))? {
+            Some(list) if copy.exists() => {
+                StagedFile::commit(&[self.stage_list_copy(&copy, &list, &self.read_revoked()?)?])
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Stages a copy with `list`, which has the `revoked` certificates. It keeps the lists that say anything else.
+    fn stage_list_copy(&self, copy: &Path, list: &str, revoked: &RevokedSerials) -> Result<StagedFile, CertsError> {
+        let is_covered = |old: &RevocationList| {
+            self.ca.is_named_in(old) && old.revoked.keys().all(|serial| revoked.contains_key(serial))
         };
-        let days = u32::try_from(self.ca.remaining_days()).unwrap_or_default();
-        let params = CertificateRevocationListParams {
-            this_update: date(now - CLOCK_SKEW_ALLOWANCE),
-            // Nothing publishes the list regularly, so it lasts as long as the CA.
-            next_update: date(now + DAY * (days + 1)),
-            crl_number: (revoked.len() as u64).into(),
-            issuing_distribution_point: None,
-            revoked_certs: revoked.iter().map(entry).collect(),
-            key_identifier_method: KeyIdMethod::Sha256,
+        let is_kept = |section: &String| {
+            !pem::revocation_lists(section.as_bytes()).is_ok_and(|lists| lists.iter().all(is_covered))
         };
-        let list = params.signed_by(&self.ca.issuer()?).and_then(|list| list.pem());
-        let path = self.ca_dir.join(CRL_FILE);
-        StagedFile::commit(&[StagedFile::replacing(&path, &list.map_err(CertsError::from)?, 0o644)?])?;
-        Ok(path)
+        let present = bundle::read_certificates(copy)?;
+        let others = String::from_iter(bundle::sections(&present).filter(is_kept));
+        StagedFile::replacing(copy, &(others + list), 0o644)
+    }
+
+    /// Renews the certificate that `synod init` has issued to [`ROOT_CLIENT`], unless it is revoked.
+    pub fn renew_root_client(&self, days: u32) -> Result<Option<CertificateFiles>, CertsError> {
+        let path = CertificateFiles::for_client(&self.ca_dir, ROOT_CLIENT).certificate;
+        let Some(present) = bundle::parse(&bundle::read_or_empty(&path)?).into_iter().next() else {
+            return Ok(None);
+        };
+        let is_own = !self.node_dirs.is_empty() && present.is_issued_by_synod && self.is_issuer_of(&present);
+        if !is_own || self.read_revoked()?.contains_key(&present.serial) {
+            return Ok(None);
+        }
+        let issued = self.ca.issue_client(ROOT_CLIENT, days)?;
+        issued.write_client(&self.ca_dir, ROOT_CLIENT, true).map(Some)
     }
 
     /// Issues the usable client certificates of the `old` CAs again, with new keys. Returns the written files.
@@ -159,11 +221,7 @@ impl ClusterDirectory {
         };
         let lists = pem::revocation_lists(&content).map_err(|error| invalid(error.to_string()))?;
 
-        let name = ca_common_name(self.ca.cluster());
-        let is_own = |list: &RevocationList| {
-            X509Name::from_der(&list.issuer).is_ok_and(|(_, issuer)| format_name(&issuer) == name)
-        };
-        if let Some(index) = lists.iter().position(|list| !is_own(list)) {
+        if let Some(index) = lists.iter().position(|list| !self.ca.is_named_in(list)) {
             return Err(invalid(format!("list {} belongs to another CA", index + 1)));
         }
         let entries = lists.into_iter().flat_map(|list| list.revoked);

@@ -192,7 +192,7 @@ pub(crate) fn text<'a>(settings: &'a Table, table: &str, key: &str) -> Option<&'
 }
 
 /// Returns the directory in which `synod init` would have put the nodes of this CA.
-fn find_root(ca_dir: &Path) -> &Path {
+pub(crate) fn find_root(ca_dir: &Path) -> &Path {
     match ca_dir.parent().filter(|_| ca_dir.ends_with(CA_DIR)) {
         Some(parent) if parent.as_os_str().is_empty() => Path::new("."),
         Some(parent) => parent,
@@ -201,7 +201,7 @@ fn find_root(ca_dir: &Path) -> &Path {
 }
 
 /// Returns the entries whose name is a number between `prefix` and `suffix`.
-fn list_numbered(dir: &Path, prefix: &str, suffix: &str) -> Result<BTreeMap<NodeId, PathBuf>, CertsError> {
+pub(crate) fn list_numbered(dir: &Path, prefix: &str, suffix: &str) -> Result<BTreeMap<NodeId, PathBuf>, CertsError> {
     let parse = |name: &str| name.strip_prefix(prefix)?.strip_suffix(suffix)?.parse::<u64>().ok();
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(dir).map_err(file_error("read", dir))? {

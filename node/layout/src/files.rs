@@ -10,8 +10,10 @@ use quorum::NodeId;
 use storage::{DirectoryStatus, Store};
 use transport::identity::IdentityError;
 
-use super::{ClusterDirectory, ClusterLayout, KEYSPACE_CA_DIR, KEYSPACE_CA_SETTING, NodeLayout};
+use super::{CERTIFICATES_DIR, ClusterDirectory, ClusterLayout, KEYSPACE_CA_DIR, KEYSPACE_CA_SETTING, NodeLayout};
 use crate::certs::{CertificateAuthority, CertificateFiles, CertsError};
+use crate::client_certificates::{CRL_FILE, ROOT_CLIENT, RevokedSerials};
+use crate::gitignore::ignore_cluster_secrets;
 
 /// The subdirectory with the CA and its key, beside the directories of the nodes.
 pub const CA_DIR: &str = "ca";
@@ -79,6 +81,20 @@ pub enum LayoutError {
     /// The nodes admit no new node.
     #[error("self_join.role is not enabled in {}, so a node cannot join by itself: use `synod member add`", .0.display())]
     NoSelfJoin(PathBuf),
+    /// A running member has a protection that the directory's settings lack.
+    #[error(
+        "{member} runs with {setting}, but {} lacks it, so the new node would be less protected: add the setting \
+         there, and put its file into that node's certificates/",
+        file.display()
+    )]
+    MissingProtection {
+        /// The member's name.
+        member: String,
+        /// The setting.
+        setting: String,
+        /// The settings file that the new node would get.
+        file: PathBuf,
+    },
     /// The hosts of an existing and a new node are of different kinds.
     #[error(
         "nodes at {0} and {1} cannot reach each other: use the same IP version, and loopback addresses for all nodes or for none"
@@ -111,17 +127,28 @@ pub enum LayoutError {
 
 impl ClusterLayout {
     /// Writes a directory for each node, named after it, into `root`, which must be new or empty. The CA with its key,
-    /// a copy of the admin token and the scrape configuration are beside those directories.
+    /// a copy of the admin token and the scrape configuration are beside those directories. If clients need
+    /// certificates, the first one and an empty revocation list are beside the CA.
     pub fn write_directories(&self, root: &Path) -> Result<(), LayoutError> {
         self.validate()?;
         let ca = self.create_ca()?;
         let token = create_root(root, &ca)?;
+        let list = ca.sign_revocations(&RevokedSerials::new())?;
+        if self.nodes.iter().any(NodeLayout::requires_client_certificates) {
+            let ca_dir = root.join(CA_DIR);
+            write_new(&ca_dir.join(CRL_FILE), &list, 0o644)?;
+            let issued = ca.issue_client(ROOT_CLIENT, NODE_DAYS)?;
+            issued.write_client(&ca_dir, ROOT_CLIENT, false)?;
+        }
         for node in &self.nodes {
             let dir = root.join(&node.member.name);
             DirBuilder::new().mode(0o755).create(&dir).map_err(creating(&dir))?;
             self.write_certificates(node, &ca, &dir)?;
             if let Some(file) = &node.token_file {
                 write_new(&dir.join(file), &token, 0o600)?;
+            }
+            if node.requires_client_certificates() {
+                write_new(&dir.join(CERTIFICATES_DIR).join(CRL_FILE), &list, 0o644)?;
             }
             if node.has_setting(KEYSPACE_CA_SETTING) {
                 let cas = dir.join(KEYSPACE_CA_DIR);
@@ -186,6 +213,7 @@ pub(crate) fn create_root(root: &Path, ca: &CertificateAuthority) -> Result<Stri
         .mode(0o700)
         .create(&ca_dir)
         .map_err(creating(&ca_dir))?;
+    ignore_cluster_secrets(root)?;
     ca.write(&ca_dir, false)?;
     write_new(&root.join(TOKEN_FILE), &token, 0o600)?;
     Ok(token)

@@ -15,6 +15,7 @@
 //! * `renewal`: renews certificates
 //! * `rotation`: replaces the CA
 //! * `client_certificates`: reissues and revokes the certificates of clients
+//! * `gitignore`: keeps secrets out of Git
 //! * `bundle`: edits files with several certificates
 //! * `staged_file`: replaces files atomically
 
@@ -25,6 +26,7 @@ mod client_certificates;
 mod directory;
 mod existing_node;
 mod files;
+mod gitignore;
 pub mod inspect;
 pub mod kubernetes;
 mod membership;
@@ -41,9 +43,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 pub use addition::{AddedNode, NewNode};
+pub use client_certificates::ROOT_CLIENT;
 pub use directory::{ClusterDirectory, find_previous_certificates};
 pub use existing_node::AdminAccess;
 pub use files::{CA_DAYS, CA_DIR, LayoutError, NODE_DAYS, SETTINGS_FILE, TOKEN_FILE};
+pub use gitignore::ignore_secrets;
 use quorum::{Configuration, Incarnation, Member, NodeId, Proposal, Role};
 pub use renewal::{RenewalRequest, RenewedCertificate};
 pub use rotation::{Rotation, RotationStep};
@@ -65,6 +69,9 @@ const CERTIFICATES_DIR: &str = "certificates";
 /// The directory with the CAs of tenants, and the setting that names it.
 const KEYSPACE_CA_DIR: &str = "certificates/keyspaces";
 const KEYSPACE_CA_SETTING: &str = "client_tls.keyspace_ca_dir";
+
+/// The setting that makes the client port verify the certificates of clients.
+const CLIENT_CA_SETTING: &str = "client_tls.trusted_ca_file";
 
 /// The ports of a node.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -196,6 +203,26 @@ impl NodeLayout {
     pub fn enable_client_tls(&mut self) {
         self.set_server_certificate("client_tls.cert_file", "client_tls.key_file");
         self.member.client_url = self.client_endpoint();
+    }
+
+    /// Admits only clients with a certificate of the cluster's CA that is not revoked. This needs client TLS.
+    pub fn require_client_certificates(&mut self) {
+        self.set(
+            CLIENT_CA_SETTING,
+            self.certificates.ca.display().to_string(),
+            "Clients need a certificate of this CA, which `synod certs client` issues.",
+        );
+        self.set(
+            "client_tls.client_crl_file",
+            format!("{CERTIFICATES_DIR}/{}", client_certificates::CRL_FILE),
+            "The clients that `synod certs revoke` has revoked. The node reloads the file when it changes.",
+        );
+    }
+
+    /// Returns whether clients need a certificate of the cluster's CA.
+    #[must_use]
+    pub fn requires_client_certificates(&self) -> bool {
+        self.has_setting(CLIENT_CA_SETTING)
     }
 
     /// Serves the admin port over TLS with the node's certificate.

@@ -11,7 +11,7 @@ use crate::files::CA_DAYS;
 use crate::inspect::CertificateSummary;
 use crate::membership::Membership;
 use crate::staged_file::StagedFile;
-use crate::{CERTIFICATES_DIR, ClusterDirectory, LayoutError, bundle};
+use crate::{CERTIFICATES_DIR, ClusterDirectory, LayoutError, bundle, ignore_secrets};
 
 /// How many of the last added nodes are looked for.
 const MAX_MISSING_NODES: usize = 64;
@@ -59,6 +59,7 @@ impl ClusterDirectory {
             return Err(LayoutError::UnknownNode(self.root.clone(), *node));
         }
         self.check_secret_sources()?;
+        ignore_secrets(&self.ca_dir)?;
         let (mut staged, mut renewed) = (Vec::new(), Vec::new());
         if request.extends_ca {
             let bundle = self.ca.extend(CA_DAYS.max(request.days + 1))?;

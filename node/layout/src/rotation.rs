@@ -15,7 +15,7 @@ use crate::certs::{CertificateAuthority, CertificateFiles, CertsError, ca_common
 use crate::files::{CA_DAYS, NODE_DAYS};
 use crate::inspect::CertificateSummary;
 use crate::staged_file::{StagedFile, sync};
-use crate::{CERTIFICATES_DIR, ClusterDirectory, LayoutError, RenewalRequest, bundle};
+use crate::{CERTIFICATES_DIR, ClusterDirectory, LayoutError, RenewalRequest, bundle, ignore_secrets};
 
 /// The state of an unfinished rotation, beside the CA.
 const STATE_FILE: &str = "rotation.toml";
@@ -135,6 +135,7 @@ impl ClusterDirectory {
 
     /// Records that a step has begun.
     pub fn record_step(&self, rotation: Rotation, step: RotationStep) -> Result<Rotation, LayoutError> {
+        ignore_secrets(&self.ca_dir)?;
         let rotation = Rotation { step, ..rotation };
         StagedFile::commit(&[StagedFile::new(
             &self.ca_dir.join(STATE_FILE),

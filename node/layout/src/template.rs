@@ -8,7 +8,7 @@ use quorum::NodeId;
 use toml::{Table, Value};
 
 use crate::existing_node::ExistingNode;
-use crate::{AddedNode, NodeLayout, REMOTE_RELUCTANCE};
+use crate::{AddedNode, CLIENT_CA_SETTING, LayoutError, NodeLayout, REMOTE_RELUCTANCE, SETTINGS_FILE};
 
 /// The settings and tables that are expected to differ between nodes, or that only the first start reads.
 const OWN_SETTINGS: [&str; 15] = [
@@ -37,17 +37,33 @@ pub(crate) struct Template<'a> {
 }
 
 impl<'a> Template<'a> {
-    /// Selects the member with the most common settings, in `region` if that has one. `members` must not be empty.
+    /// Selects the member with the most common settings, in `region` if that has one. Members that require client
+    /// certificates take precedence. `members` must not be empty.
     pub(crate) fn select(members: &'a [ExistingNode], region: &'a str) -> Template<'a> {
         let rank = |member: &&ExistingNode| {
             let own = shared_settings(member);
             let alike = members.iter().filter(|other| shared_settings(other) == own).count();
-            Reverse((member.region == region, alike))
+            let is_optional = own.get("client_tls.client_cert_auth") == Some(&Value::Boolean(false));
+            let is_closed = own.contains_key(CLIENT_CA_SETTING) && !is_optional;
+            Reverse((is_closed, member.region == region, alike))
         };
         Template {
             source: members.iter().min_by_key(rank).expect("there is a member"),
             members,
             region,
+        }
+    }
+
+    /// Fails if the template lacks one of these settings, each of which has the name of a member that runs with it.
+    pub(crate) fn check_protections(&self, protections: &BTreeMap<String, String>) -> Result<(), LayoutError> {
+        let own = shared_settings(self.source);
+        match protections.iter().find(|(setting, _)| !own.contains_key(*setting)) {
+            Some((setting, member)) => Err(LayoutError::MissingProtection {
+                member: member.clone(),
+                setting: setting.clone(),
+                file: self.source.dir.join(SETTINGS_FILE),
+            }),
+            None => Ok(()),
         }
     }
 

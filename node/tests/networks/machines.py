@@ -99,7 +99,7 @@ class Cluster:
         self.reach = lambda node: f"[{reach(node)}]" if ":" in reach(node) else reach(node)
         self.deadline = (datetime.now(UTC) + timedelta(hours=1)).strftime("%Y-%m-%dT%H:%M:%SZ")
         nodes = [f"--node={host},{region}" for host, region in zip(hosts, regions, strict=True)]
-        subprocess.run([synod, "init", "shop", *nodes, *options], check=True, stdout=subprocess.DEVNULL)
+        subprocess.run([synod, "init", "shop", "--insecure", *nodes, *options], check=True, stdout=subprocess.DEVNULL)
 
     def start(self, *nodes, settings=()):
         for node in nodes:

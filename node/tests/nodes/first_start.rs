@@ -1,6 +1,7 @@
 //! `synod dev`, `synod init` and `synod settings check`, as a new user runs them.
 
 mod directory;
+mod git;
 mod tls_cluster;
 
 use std::fs::{self, File};
@@ -185,6 +186,12 @@ fn the_printed_commands_bootstrap_restart_and_replace_a_lost_disk() {
         )
     };
     let [_first, _second, third] = [0, 1, 2].map(start);
+    let admin = field(0, "admin_endpoint");
+    run(
+        dir,
+        &format!("synod bootstrap --endpoints {admin} --token-file shop/admin.token"),
+        0,
+    );
     etcdctl_with_retry(field(2, "client_endpoint"), &["put", "k", "v"]);
 
     let log_level = format!("synod log-level info --endpoints {}", field(2, "admin_endpoint"));

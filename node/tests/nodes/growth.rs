@@ -126,7 +126,8 @@ impl Administrator {
     /// Runs `synod init`, and starts the nodes that it has written.
     fn init(&mut self, line: &str) {
         let ports = if self.nodes.is_empty() {
-            format!("--base-port {BASE_PORT}")
+            // On loopback, TLS is not the default.
+            format!("--base-port {BASE_PORT} --tls")
         } else {
             String::new()
         };
@@ -262,6 +263,9 @@ async fn the_guide_grows_and_moves_a_tls_cluster_without_losing_a_write() {
             continue;
         } else if line.starts_with("synod init") {
             admin.init(line);
+            continue;
+        } else if line == "synod bootstrap" {
+            admin.run(line);
             continue;
         }
         admin.await_members();

@@ -18,8 +18,8 @@ use crate::output::{format_warnings, print_result_with_advice};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Each node gets a new key, and a certificate with the same names, even if the old one has expired. Without --node, the \
-command asks the cluster for its members, and skips removed nodes. It refuses a directory that is older than the \
-cluster; without a response, it warns and relies on it. If \
+command asks the cluster for its members, skips removed nodes, and renews the client root of `synod init` too. It \
+refuses a directory that is older than the cluster; without a response, it warns and relies on it. If \
 it is interrupted, repeat it. For a cluster in Kubernetes, it rewrites each region's secrets.yaml, and prints the \
 commands that apply them.
 
@@ -67,6 +67,7 @@ pub(super) fn run(args: RenewArgs) -> Result<()> {
         removed.extend(directory.find_removed_nodes());
     }
     let remaining_days = directory.ca().remaining_days();
+    let renews_all = args.node.is_empty();
     let renewed = directory.renew(&RenewalRequest {
         nodes: args.node.into_iter().collect(),
         hosts: args.host,
@@ -74,6 +75,12 @@ pub(super) fn run(args: RenewArgs) -> Result<()> {
         extends_ca: args.ca,
     })?;
     directory.update_secrets()?;
+    let client = if renews_all {
+        directory.renew_root_client(args.days)?
+    } else {
+        None
+    };
+    let client = client.map(|files| files.certificate.to_string_lossy().into_owned());
     warnings.extend(directory.ca().expiry_warning(args.days));
     if args.ca {
         let needed_by = if renewed.is_empty() {
@@ -104,6 +111,7 @@ pub(super) fn run(args: RenewArgs) -> Result<()> {
         text += &format!("  {certificate}  {}\n", one.hosts.join(", "));
         nodes.push(json!({ "node": one.node, "certificate": certificate, "key": key, "hosts": one.hosts }));
     }
+    text.extend(client.iter().map(|file| format!("  {file}  the client root\n")));
     if !removed.is_empty() {
         let names = Vec::from_iter(removed.iter().map(|node| format!("n{node}")));
         text += &format!(
@@ -125,6 +133,7 @@ pub(super) fn run(args: RenewArgs) -> Result<()> {
         text + &format_warnings(&warnings),
         json!({
             "nodes": nodes, "days": args.days, "removed": removed, "upgrade_commands": commands, "warnings": warnings,
+            "client_certificate": client,
         }),
     );
     Ok(())

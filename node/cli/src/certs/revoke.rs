@@ -8,6 +8,7 @@ use layout::inspect::CertificateSummary;
 use serde_json::json;
 use transport::pem;
 
+use crate::advice::quote;
 use crate::init::freshness;
 use crate::init::helm::upgrade_commands;
 use crate::init::membership::MembershipOptions;
@@ -20,8 +21,9 @@ const CRL_IN_POD: &str = "/etc/synod/certificates/crl.pem";
 // --cert names the certificate to revoke.
 #[command(mut_arg("cert", |flag| flag.long("client-cert")))]
 #[command(group = clap::ArgGroup::new("client").required(true), after_help = "\
-The command only writes crl.pem beside the CA. A node rejects the certificates, and closes their connections, once it \
-has that file: as NAME.crl in client_tls.keyspace_ca_dir for the CA of the keyspace NAME, or else as client_crl_file. \
+The command writes crl.pem beside the CA, and updates its copies in the nodes' directories. A node rejects the \
+certificates, and closes their connections, once it has that file: as NAME.crl in \
+client_tls.keyspace_ca_dir for the CA of the keyspace NAME, or else as client_crl_file. \
 The list then applies to every keyspace and port of that node that trusts the CA. \
 For the certificate of a node, use `synod member revoke`.
 
@@ -62,7 +64,7 @@ pub(super) fn run(args: &RevokeArgs) -> Result<()> {
         let is_client = |one: &&CertificateSummary| !all.iter().any(|other| other.is_issued_by(one));
         certificates.extend(all[..1].iter().chain(all[1..].iter().filter(is_client)).cloned());
     }
-    let file = directory.revoke(&certificates)?;
+    let (file, copies) = directory.revoke(&certificates)?;
     let (mut text, mut revoked) = (format!("Wrote {}, which revokes:\n", file.display()), Vec::new());
     for one in &certificates {
         text += &format!("  {:?}, SHA-256 {}\n", one.name, one.fingerprint());
@@ -70,7 +72,12 @@ pub(super) fn run(args: &RevokeArgs) -> Result<()> {
     }
     let with_list = |command| format!("{command} --set settings.client_tls.client_crl_file={CRL_IN_POD}");
     let commands = Vec::from_iter(upgrade_commands(&directory).into_iter().map(with_list));
-    if commands.is_empty() {
+    if !copies.is_empty() {
+        let (dir, flags) = (args.dir.to_string_lossy(), args.membership.nodes.format_flags());
+        text += "Copy each node's list to its machine. The node then rejects these certificates within seconds:\n";
+        text.extend(copies.iter().map(|copy| format!("  {}\n", copy.display())));
+        text += &format!("To check that: synod certs status --dir {}{flags}", quote(&dir));
+    } else if commands.is_empty() {
         text += "Nodes accept these certificates until they have that file. For the CA of a keyspace, copy it to \
                  every\n\
                  node as NAME.crl, beside NAME.pem. Otherwise, make it the client_crl_file of the ports that trust \
@@ -85,7 +92,8 @@ pub(super) fn run(args: &RevokeArgs) -> Result<()> {
     print_result(
         text + &format_warnings(&warnings),
         json!({
-            "crl": file.to_string_lossy(), "revoked": revoked, "upgrade_commands": commands, "warnings": warnings,
+            "crl": file.to_string_lossy(), "copies": Vec::from_iter(copies.iter().map(|copy| copy.to_string_lossy())),
+            "revoked": revoked, "upgrade_commands": commands, "warnings": warnings,
         }),
     );
     Ok(())

@@ -1,6 +1,6 @@
 //! `synod certs status`: shows what each node has loaded, and how that differs from the directory.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use admin_api::certificates::{LoadedCertificate, LoadedCertificates};
@@ -231,13 +231,42 @@ fn compare(directory: &ClusterDirectory, node: NodeId, loaded: &LoadedCertificat
             differences.push(format!("{setting} has the CA {ca}, which the directory lacks"));
         }
     }
+    differences.extend(find_uninstalled_list(directory, loaded)?);
     Ok(differences)
+}
+
+/// Describes a client port that trusts the directory's CA, but lacks some of its revocations.
+fn find_uninstalled_list(
+    directory: &ClusterDirectory,
+    loaded: &LoadedCertificates,
+) -> Result<Option<String>, CertsError> {
+    let key_id = directory.ca().key_id();
+    let is_own = |one: &&LoadedCertificate| one.kind == CertificateKind::ClientTlsCa && one.key_id == key_id;
+    let Some(list) = loaded
+        .certificates
+        .iter()
+        .find(is_own)
+        .and_then(LoadedCertificate::list_setting)
+    else {
+        return Ok(None);
+    };
+
+    let revoked = directory.revoked_serials()?;
+    let cas = directory.known_cas();
+    let has_own_list =
+        |by_ca: &&BTreeMap<String, BTreeSet<String>>| cas.iter().any(|ca| by_ca.contains_key(&ca.key_id()));
+    let is_installed = match loaded.revoked_serials.as_ref().filter(has_own_list) {
+        Some(by_ca) => revoked
+            .iter()
+            .all(|serial| by_ca.values().any(|serials| serials.contains(serial))),
+        // A node tells only the length of a list that a retired CA has signed.
+        None => loaded.revoked.get(&list).copied().unwrap_or(0) >= revoked.len(),
+    };
+    Ok((!is_installed).then(|| format!("{list} lacks revocations of the directory: copy crl.pem to the node")))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::super::loaded::NodeReport;
     use super::*;
 

@@ -63,7 +63,11 @@ pub(super) fn lock(dir: &Path) -> Result<File> {
     let marker = File::create(dir.join(MARKER_FILE)).with_context(unusable)?;
     File::open(dir).and_then(|dir| dir.sync_all()).with_context(unusable)?;
     match marker.try_lock() {
-        Ok(()) => Ok(marker),
+        Ok(()) => {
+            // The directory has a private key and the data, and is usually inside a project.
+            fs::write(dir.join(".gitignore"), "*\n").with_context(unusable)?;
+            Ok(marker)
+        }
         Err(TryLockError::WouldBlock) => bail!(
             "another `synod dev` is using {}: stop it, or choose another --data-dir",
             dir.display()

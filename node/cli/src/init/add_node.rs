@@ -60,7 +60,7 @@ fn add_machines(arguments: &Arguments, mut directory: ClusterDirectory, specs: &
     let new = new.collect::<Result<Vec<_>>>()?;
     let checked = freshness::check_and_record_members(&arguments.membership, &mut directory)?;
     let regions = directory.regions();
-    let added = directory.add_nodes(&new)?;
+    let added = directory.add_nodes(&new, &checked.protections)?;
 
     let mut warnings = Vec::from_iter(checked.unverified.iter().map(|reason| {
         format!(
@@ -82,7 +82,7 @@ fn add_machines(arguments: &Arguments, mut directory: ClusterDirectory, specs: &
     let mut seen = BTreeSet::new();
     warnings.retain(|warning| seen.insert(warning.clone()));
 
-    let report = |node: &AddedNode| NodeReport::new(&node.layout, node.directory.clone(), "");
+    let report = |node: &AddedNode| NodeReport::new(&node.layout, node.directory.clone());
     let nodes = Vec::from_iter(added.iter().map(report));
     let promote_command = learners::promote_command(added.iter().map(|node| &node.layout.member));
     let mut text = String::from_iter(added.iter().map(describe_files));

@@ -4,7 +4,7 @@
 //! loaded something that is newer than the directory. A member that is behind is no such evidence. Neither is silence,
 //! which gets a warning, because the commands must work before the first start, and after certificates have expired.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::Path;
 
@@ -30,9 +30,8 @@ pub(crate) fn check(options: &MembershipOptions, directory: &ClusterDirectory) -
     if options.offline {
         return Ok(Vec::new());
     }
-    Ok(Vec::from_iter(
-        compare(options, directory)?.map(|gap| format_unknown(&gap)),
-    ))
+    let gap = compare(options, directory)?.gap;
+    Ok(Vec::from_iter(gap.map(|gap| format_unknown(&gap))))
 }
 
 /// Like [`check`], for a command that needs only the CA in `dir`.
@@ -43,12 +42,14 @@ pub(crate) fn check_path(options: &MembershipOptions, dir: &Path) -> Result<Vec<
     }
 }
 
-/// What [`check_and_record_members`] could not do.
+/// The result of [`check_and_record_members`].
 pub(crate) struct MemberCheck {
     /// Why the present members are unknown.
     pub(crate) unverified: Option<String>,
     /// A warning that only some members were compared with the directory.
     pub(crate) warning: Option<String>,
+    /// The settings that protect the ports of the members, each with the name of one that runs with it.
+    pub(crate) protections: BTreeMap<String, String>,
 }
 
 /// Like [`check`], and records the present members.
@@ -56,8 +57,8 @@ pub(crate) fn check_and_record_members(
     options: &MembershipOptions,
     directory: &mut ClusterDirectory,
 ) -> Result<MemberCheck> {
-    let gap = if options.offline {
-        None
+    let Comparison { gap, protections } = if options.offline {
+        Comparison::default()
     } else {
         compare(options, directory)?
     };
@@ -65,10 +66,12 @@ pub(crate) fn check_and_record_members(
         None | Some(ComparisonGap::MissingMembers(_)) => MemberCheck {
             unverified: options.update(directory)?,
             warning: gap.map(|gap| format_unknown(&gap)),
+            protections,
         },
         Some(gap) => MemberCheck {
             unverified: Some(gap.to_string()),
             warning: None,
+            protections,
         },
     })
 }
@@ -148,11 +151,22 @@ enum ComparisonGap {
     MissingMembers(Vec<String>),
 }
 
-/// Fails if a member has something newer. Returns the reason unless every member is known to have responded.
-fn compare(options: &MembershipOptions, directory: &ClusterDirectory) -> Result<Option<ComparisonGap>> {
+/// What the members have told, if none has anything newer than the directory.
+#[derive(Default)]
+struct Comparison {
+    /// `None` if every member is known to have responded.
+    gap: Option<ComparisonGap>,
+    protections: BTreeMap<String, String>,
+}
+
+/// Fails if a member has something newer.
+fn compare(options: &MembershipOptions, directory: &ClusterDirectory) -> Result<Comparison> {
     let nodes = options.nodes.resolve(Some(directory));
     if nodes.endpoints.is_empty() {
-        return Ok(is_from_init(directory).then_some(ComparisonGap::NoEndpoints));
+        return Ok(Comparison {
+            gap: is_from_init(directory).then_some(ComparisonGap::NoEndpoints),
+            ..Comparison::default()
+        });
     }
     nodes.trust.install();
     let responses = std::thread::scope(|scope| {
@@ -165,9 +179,36 @@ fn compare(options: &MembershipOptions, directory: &ClusterDirectory) -> Result<
     let mut seen = BTreeSet::new();
     let distinct = responses.iter().flatten().filter(|one| seen.insert(one.status.node));
     let members = distinct.filter_map(|one| Some((one.status.node, one.status.name.as_str(), one.loaded.as_ref()?)));
-    check_members(directory, members, "--offline")?;
+    let members = Vec::from_iter(members);
+    check_members(directory, members.iter().copied(), "--offline")?;
 
-    Ok(find_gap(responses))
+    let mut protections = BTreeMap::new();
+    for (_, name, loaded) in members {
+        protections.extend(
+            list_protections(loaded)
+                .into_iter()
+                .map(|setting| (setting, name.to_owned())),
+        );
+    }
+    Ok(Comparison {
+        gap: find_gap(responses),
+        protections,
+    })
+}
+
+/// Returns the settings with which a node's TCP ports use TLS, verify clients, and reject revoked ones.
+fn list_protections(loaded: &LoadedCertificates) -> Vec<String> {
+    use CertificateKind::{ClientTls, ClientTlsCa, HttpTls, HttpTlsCa};
+    let mut settings = Vec::new();
+    for one in [ClientTls, ClientTlsCa, HttpTls, HttpTlsCa]
+        .into_iter()
+        .flat_map(|kind| of_kind(loaded, kind))
+    {
+        let has_entries = |list: &String| loaded.revoked.get(list).is_some_and(|count| *count > 0);
+        settings.push(one.setting());
+        settings.extend(one.list_setting().filter(has_entries));
+    }
+    settings
 }
 
 /// Compares the verified responses with the newest configuration among them.

@@ -50,14 +50,15 @@ use system::{derive_system, parse_system};
 /// Writes the certificates and settings of a new cluster, or of more nodes
 ///
 /// Each node gets a directory with its certificate, its settings and the admin token; with --kubernetes, each region
-/// gets the Helm chart's values and secrets. The CA's key is kept apart, and prometheus.yaml scrapes all nodes. The
-/// command prints what the cluster will survive and how to start it. It overwrites no node's files. Only --add-node
-/// and --add-region contact a cluster, in Kubernetes at --endpoints. They refuse a directory that is older than the
-/// cluster; without a response, they warn and rely on it.
+/// gets the Helm chart's values and secrets. On machines other than localhost, both ports use TLS and clients need a
+/// certificate; the first is ca/client-root.pem. The CA's key is kept apart, .gitignore keeps all secrets out of Git,
+/// and prometheus.yaml scrapes all nodes. The command prints what the cluster will survive and how to start it. It
+/// overwrites no node's files. Only --add-node and --add-region contact a cluster, in Kubernetes at --endpoints. They
+/// refuse a directory that is older than the cluster; without a response, they warn and rely on it.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  synod init shop --tls --node 10.1.0.1,us-east-1 --node 10.2.0.1,eu-west-1 --node 10.3.0.1,ap-northeast-1
+  synod init shop --node 10.1.0.1,us-east-1 --node 10.2.0.1,eu-west-1 --node 10.3.0.1,ap-northeast-1
   synod init shop --add-node 10.1.0.2,us-east-1 --add-node 10.2.0.2,eu-west-1 --add-node 10.3.0.2,ap-northeast-1
   synod init shop --survive zone --node db1,eu-west-1,a --node db2,eu-west-1,b --node db3,eu-west-1,c
   synod init shop --home dc1 --node a1,dc1 --node a2,dc1 --node b1,dc2 --node b2,dc2
@@ -73,10 +74,15 @@ pub(super) struct Arguments {
     #[arg(long = "node", value_name = "HOST,REGION[,ZONE]", value_parser = NodeSpec::parse)]
     #[arg(required_unless_present_any = ["add_node", "add_region", "kubernetes", "regions"])]
     nodes: Vec<NodeSpec>,
-    /// Enables TLS on the client port and the admin port, and advertises https URLs
+    /// Enables TLS on the client port and the admin port, and advertises https URLs [default: on, except on localhost
+    /// and with --insecure]
     #[arg(long)]
     tls: bool,
-    /// Serves each keyspace as NAME.DOMAIN, and adds *.DOMAIN to the certificates. With --tls, each keyspace can get
+    /// Admits clients without a certificate, so that whoever reaches the client port can read and change all keys.
+    /// Both ports use plaintext, unless you add --tls
+    #[arg(long, conflicts_with_all = ["add_node", "add_region", "kubernetes"])]
+    insecure: bool,
+    /// Serves each keyspace as NAME.DOMAIN, and adds *.DOMAIN to the certificates. With TLS, each keyspace can get
     /// its own client CA without a restart. With --kubernetes, it is instead the domain of the peer addresses, which
     /// lb-per-pod and host-network need
     #[arg(long, value_name = "DOMAIN", value_parser = parse_domain)]
@@ -148,7 +154,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 }
 
 fn write(arguments: &Arguments, layout: &ClusterLayout) -> Result<()> {
-    let report = InitReport::new(arguments, layout, OffsetDateTime::now_utc())?;
+    let report = InitReport::new(arguments, layout)?;
     layout.write_directories(arguments.directory())?;
     print_result(&report, &report);
     Ok(())
@@ -171,6 +177,19 @@ impl Arguments {
         self.home
             .as_deref()
             .or(self.survive.map(|_| self.nodes[0].region.as_str()))
+    }
+
+    /// Returns whether all nodes run on this machine, where no other one reaches them.
+    fn is_local(&self) -> bool {
+        self.nodes[0].loopback().is_some()
+    }
+
+    fn requires_client_certificates(&self) -> bool {
+        !self.insecure && !self.is_local()
+    }
+
+    fn has_tls(&self) -> bool {
+        self.tls || self.requires_client_certificates()
     }
 
     /// Validates the arguments, and returns the cluster that they describe.
@@ -213,13 +232,26 @@ impl Arguments {
         let mut node = NodeLayout::new(NodeId(index as u64 + 1), &spec.region, &spec.host, ports.on(ip));
         node.member.zone.clone_from(&spec.zone);
         node.require_token();
-        if self.tls {
+        if self.has_tls() {
             node.enable_client_tls();
             node.enable_admin_tls();
+        }
+        if self.requires_client_certificates() {
+            node.require_client_certificates();
         }
         if let Some(domain) = &self.domain {
             node.enable_domain(domain);
         }
+        node.set(
+            "compaction.mode",
+            "age",
+            "Discards old revisions, so that history cannot fill the disk.",
+        );
+        node.set(
+            "compaction.keep",
+            "24h",
+            "How far back watches and reads of earlier revisions can begin.",
+        );
         node.set(
             "self_join.role",
             "voter",

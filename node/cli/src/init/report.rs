@@ -6,19 +6,16 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use layout::certs::CertificateFiles;
-use layout::{CA_DIR, ClusterDirectory, ClusterLayout, NodeLayout, SCRAPE_CONFIG_FILE, SETTINGS_FILE, TOKEN_FILE};
+use layout::{
+    CA_DIR, ClusterDirectory, ClusterLayout, NodeLayout, ROOT_CLIENT, SCRAPE_CONFIG_FILE, SETTINGS_FILE, TOKEN_FILE,
+};
 use quorum::goal::Survive;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Phase};
 use serde::Serialize;
-use time::{Duration, OffsetDateTime};
 
 use super::Arguments;
-use crate::bootstrap::format_timestamp;
 use crate::quorum::region_names;
-
-/// How long the printed commands may bootstrap the cluster. They stay valid for restarts and lost disks.
-const BOOTSTRAP_WINDOW: Duration = Duration::hours(4);
 
 pub(super) const TWO_REGIONS: &str =
     "With two regions, failover needs `synod recover`, or a third site (docs/install/two-datacentres.md).";
@@ -33,9 +30,11 @@ pub(super) struct InitReport {
     tls: bool,
     ca_file: PathBuf,
     ca_key_file: PathBuf,
+    /// The first client's certificate, if clients need one.
+    client_cert_file: Option<PathBuf>,
+    client_key_file: Option<PathBuf>,
     token_file: PathBuf,
     prometheus_file: PathBuf,
-    bootstrap_until: String,
     nodes: Vec<NodeReport>,
     /// The endpoints for the clients in each region.
     client_endpoints: BTreeMap<String, Vec<String>>,
@@ -44,6 +43,8 @@ pub(super) struct InitReport {
     /// Whether all nodes run on this machine.
     #[serde(skip)]
     is_local: bool,
+    #[serde(skip)]
+    root: PathBuf,
 }
 
 /// How many arbitrary failure domains may be lost while commits and elections continue.
@@ -68,8 +69,7 @@ pub(super) struct NodeReport {
 }
 
 impl NodeReport {
-    /// `flags` are appended to the start command.
-    pub(super) fn new(node: &NodeLayout, directory: PathBuf, flags: &str) -> NodeReport {
+    pub(super) fn new(node: &NodeLayout, directory: PathBuf) -> NodeReport {
         NodeReport {
             name: node.member.name.clone(),
             host: node.host.clone(),
@@ -78,10 +78,7 @@ impl NodeReport {
             peer_address: node.member.address.clone(),
             client_endpoint: node.client_endpoint(),
             admin_endpoint: node.admin_endpoint(),
-            command: format!(
-                "synod start --settings {}{flags}",
-                quote(&directory.join(SETTINGS_FILE))
-            ),
+            command: format!("synod start --settings {}", quote(&directory.join(SETTINGS_FILE))),
             directory,
         }
     }
@@ -99,14 +96,12 @@ impl fmt::Display for NodeReport {
 }
 
 impl InitReport {
-    pub(super) fn new(arguments: &Arguments, layout: &ClusterLayout, now: OffsetDateTime) -> Result<InitReport> {
+    pub(super) fn new(arguments: &Arguments, layout: &ClusterLayout) -> Result<InitReport> {
         let (configuration, root) = (layout.validate()?, arguments.directory());
-        let bootstrap_until = format_timestamp(now + BOOTSTRAP_WINDOW);
-        let flags = format!(" --bootstrap={bootstrap_until}");
         let nodes = layout
             .nodes
             .iter()
-            .map(|node| NodeReport::new(node, root.join(&node.member.name), &flags));
+            .map(|node| NodeReport::new(node, root.join(&node.member.name)));
         let ca = CertificateFiles::for_ca(&root.join(CA_DIR));
         let goal_command = arguments.survive.zip(arguments.home()).map(|(survive, home)| {
             let risk = if survive == Survive::Zone {
@@ -116,7 +111,8 @@ impl InitReport {
             };
             format!("synod keyspace goal default --survive {survive} --home {home}{risk}")
         });
-        let is_local = arguments.nodes[0].loopback().is_some();
+        let client = CertificateFiles::for_client(&root.join(CA_DIR), ROOT_CLIENT);
+        let is_closed = arguments.requires_client_certificates();
         let mut client_endpoints: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for node in &layout.nodes {
             let region = client_endpoints.entry(node.member.region.clone()).or_default();
@@ -126,18 +122,20 @@ impl InitReport {
             cluster: layout.name.clone(),
             system: layout.system.clone(),
             survives: Tolerance::of(&configuration)?,
-            warnings: list_warnings(arguments, &configuration, is_local),
-            tls: arguments.tls,
+            warnings: list_warnings(arguments, &configuration),
+            tls: arguments.has_tls(),
             ca_file: ca.certificate,
             ca_key_file: ca.key,
+            client_cert_file: is_closed.then_some(client.certificate),
+            client_key_file: is_closed.then_some(client.key),
             token_file: root.join(TOKEN_FILE),
             prometheus_file: root.join(SCRAPE_CONFIG_FILE),
             survive: arguments.survive,
             nodes: nodes.collect(),
             client_endpoints,
-            bootstrap_until,
             goal_command,
-            is_local,
+            is_local: arguments.is_local(),
+            root: root.to_owned(),
         })
     }
 }
@@ -178,12 +176,7 @@ impl fmt::Display for InitReport {
         for node in &self.nodes {
             writeln!(f, "{node}")?;
         }
-        writeln!(
-            f,
-            "The same commands restart the nodes at any time. If the cluster's first start is more than {} hours from now,\n\
-             give a later deadline.",
-            BOOTSTRAP_WINDOW.whole_hours()
-        )?;
+        writeln!(f, "The same commands restart the nodes at any time.")?;
         self.write_usage(f)
     }
 }
@@ -205,32 +198,43 @@ impl InitReport {
         let admin: Vec<&str> = self.nodes.iter().map(|node| node.admin_endpoint.as_str()).collect();
         let clients: Vec<&str> = self.nodes.iter().map(|node| node.client_endpoint.as_str()).collect();
         let first = &self.nodes[0];
-        let [token, ca] =
-            [&self.token_file, &self.ca_file].map(|file| std::path::absolute(file).unwrap_or_else(|_| file.clone()));
-        let scheme = if self.tls { "" } else { "http://" };
-        writeln!(
-            f,
-            "\nThen open the console at {scheme}{}/, or run:",
-            first.admin_endpoint
-        )?;
+        let absolute = |file: &PathBuf| quote(&std::path::absolute(file).unwrap_or_else(|_| file.clone()));
+        writeln!(f, "\nThen create the cluster, and write a key:")?;
         writeln!(
             f,
             "  export SYNOD_ENDPOINTS={} SYNOD_CLI_TOKEN_FILE={}",
             quote(&admin.join(",")),
-            quote(&token)
+            absolute(&self.token_file)
         )?;
         writeln!(f, "  export SYNOD_CLIENT_ENDPOINTS={}", quote(&clients.join(",")))?;
         if self.tls {
-            writeln!(f, "  export ETCDCTL_CACERT={}", quote(&ca))?;
+            writeln!(f, "  export ETCDCTL_CACERT={}", absolute(&self.ca_file))?;
         }
-        writeln!(f, "  synod status")?;
+        if let Some((certificate, key)) = self.client_cert_file.as_ref().zip(self.client_key_file.as_ref()) {
+            writeln!(
+                f,
+                "  export ETCDCTL_CERT={} ETCDCTL_KEY={}",
+                absolute(certificate),
+                absolute(key)
+            )?;
+        }
+        writeln!(f, "  synod bootstrap\n  synod status")?;
         write!(
             f,
             "  etcdctl --endpoints {} put hello world",
             quote(&first.client_endpoint)
         )?;
+        let scheme = if self.tls { "" } else { "http://" };
+        write!(f, "\nThe console is at {scheme}{}/.", first.admin_endpoint)?;
         self.write_client_endpoints(f)?;
-        if self.tls {
+        if self.client_cert_file.is_some() {
+            let root = quote(&self.root);
+            write!(
+                f,
+                "\n\nThe nodes reject clients without a certificate. Issue one for each application:"
+            )?;
+            write!(f, "\n  synod certs client --dir {root} --name NAME")?;
+        } else if self.tls {
             write!(f, "\n\nTo make clients log in:")?;
             for command in ["user add root", "user grant-role root root", "auth enable"] {
                 write!(f, "\n  etcdctl --endpoints {} {command}", quote(&first.client_endpoint))?;
@@ -275,7 +279,7 @@ impl fmt::Display for Tolerance {
     }
 }
 
-fn list_warnings(arguments: &Arguments, configuration: &Configuration, is_local: bool) -> Vec<String> {
+fn list_warnings(arguments: &Arguments, configuration: &Configuration) -> Vec<String> {
     let mut warnings: Vec<String> = configuration
         .hazards_with_regions()
         .iter()
@@ -294,14 +298,16 @@ fn list_warnings(arguments: &Arguments, configuration: &Configuration, is_local:
     warnings.extend(region_names::warnings(
         arguments.nodes.iter().map(|spec| spec.region.as_str()),
     ));
-    if !is_local && arguments.tls {
-        warnings.push("clients need no login until you enable authentication (docs/operating/security.md)".to_owned());
-    } else if !is_local {
-        warnings.push(
-            "the client port and the admin port are plaintext on all interfaces, and clients need no login: \
-             use --tls, and restrict them (docs/operating/security.md)"
-                .to_owned(),
-        );
+    if arguments.insecure && !arguments.is_local() {
+        let transport = if arguments.tls {
+            ""
+        } else {
+            ", and both ports use plaintext"
+        };
+        warnings.push(format!(
+            "with --insecure, whoever reaches the client port can read and change all keys{transport} \
+             (docs/operating/security.md)"
+        ));
     }
     warnings
 }

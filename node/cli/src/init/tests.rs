@@ -2,12 +2,13 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
 
 use clap::Parser;
 use layout::LayoutError;
 use layout::certs::CertificateAuthority;
 use serde_json::json;
-use settings::{Settings, SettingsLayers};
+use settings::{Retention, Settings, SettingsLayers};
 
 use super::*;
 
@@ -22,7 +23,7 @@ pub(super) struct Cli {
 fn plan(line: &str) -> Result<(ClusterLayout, InitReport)> {
     let arguments = Cli::try_parse_from(["init"].into_iter().chain(line.split(' ')))?.arguments;
     let layout = arguments.plan()?;
-    let report = InitReport::new(&arguments, &layout, OffsetDateTime::UNIX_EPOCH)?;
+    let report = InitReport::new(&arguments, &layout)?;
     Ok((layout, report))
 }
 
@@ -40,6 +41,39 @@ fn hosts_determine_addresses_and_ports() {
         let (layout, _) = plan(&format!("shop --node {nodes}")).expect(nodes);
         assert_eq!(layout.nodes[1].member.address, address);
         assert_eq!(layout.nodes[1].listen.clients.to_string(), listen);
+    }
+}
+
+#[test]
+fn a_cluster_is_closed_unless_it_is_local_or_insecure_and_keeps_a_day_of_history() {
+    for (flags, has_tls, is_closed, warns) in [
+        ("a,us", true, true, false),
+        ("10.0.0.1,us --tls", true, true, false),
+        ("a,us --insecure", false, false, true),
+        ("a,us --insecure --tls", true, false, true),
+        ("localhost,us", false, false, false),
+        ("::1,us --tls", true, false, false),
+    ] {
+        let (layout, report) = plan(&format!("shop --node {flags}")).expect(flags);
+        let text = layout.format_settings(&layout.nodes[0]);
+        let layers = SettingsLayers::new().with_text("generated", "/shop".into(), text);
+        let settings = Settings::resolve(&layers).expect(flags);
+        assert_eq!(
+            (settings.client_tls.is_some(), settings.http_tls.is_some()),
+            (has_tls, has_tls),
+            "{flags}"
+        );
+        let ca = settings.client_tls.and_then(|tls| tls.client_ca);
+        assert_eq!(
+            ca.is_some_and(|ca| ca.required && ca.crl_file.is_some()),
+            is_closed,
+            "{flags}"
+        );
+        assert_eq!(settings.compaction.keep, Retention::Age(Duration::from_secs(24 * 3600)));
+
+        let text = report.to_string();
+        assert_eq!(text.contains("export ETCDCTL_CERT="), is_closed, "{text}");
+        assert_eq!(text.contains("can read and change all keys"), warns, "{text}");
     }
 }
 
@@ -110,10 +144,10 @@ fn a_goal_becomes_a_setting_and_a_system_is_kept_as_written() {
 
 #[test]
 fn the_scrape_configuration_follows_tls_and_added_nodes() {
-    for tls in ["", " --tls"] {
+    for (flags, has_tls) in [("", true), (" --insecure", false)] {
         let temporary = tempfile::tempdir().expect("a directory");
         let (root, file) = (temporary.path(), temporary.path().join("prometheus.yaml"));
-        let (layout, _) = plan(&format!("shop --node fd00::1,us --node b,eu --node b,ap{tls}")).expect("valid");
+        let (layout, _) = plan(&format!("shop --node fd00::1,us --node b,eu --node b,ap{flags}")).expect("valid");
         layout.write_directories(root).expect("written");
         // The directory of a member may have been moved to its machine.
         fs::remove_dir_all(root.join("n3")).expect("removed");
@@ -128,7 +162,7 @@ fn the_scrape_configuration_follows_tls_and_added_nodes() {
             let labels = format!(r#"labels: {{cluster: "shop", region: "{region}", node: "n{node}"}}"#);
             assert!(text.contains(&format!("[\"{address}\"]\n        {labels}")), "{text}");
         }
-        assert_eq!(text.contains("ca_file: ca/ca.pem"), !tls.is_empty(), "{text}");
+        assert_eq!(text.contains("ca_file: ca/ca.pem"), has_tls, "{text}");
 
         fs::write(&file, "scrape_configs: []\n").expect("written");
         assert_eq!(add("e,eu"), "scrape_configs: []\n");
@@ -149,7 +183,7 @@ fn two_datacentres_need_a_recovery_or_a_third_site() {
 
 #[test]
 fn each_region_gets_its_own_client_endpoints() {
-    let (_, report) = plan(FIVE).expect("valid");
+    let (_, report) = plan(&format!("{FIVE} --insecure")).expect("valid");
     assert_eq!(json!(report)["client_endpoints"]["eu"], json!(["c:2379", "d:2379"]));
     for part in [
         "  ap: e:2379\n  eu: c:2379,d:2379\n  us: a:2379,b:2379\n",
@@ -163,8 +197,12 @@ fn each_region_gets_its_own_client_endpoints() {
 fn the_report_quotes_paths_and_warns_of_shared_machines() {
     let (_, report) = plan("shop --dir ann's --node a,us --node a,eu").expect("valid");
     for part in [
-        r"synod start --settings 'ann'\''s/n2/synod.toml' --bootstrap=1970-01-01T04:00:00Z",
-        "export SYNOD_CLIENT_ENDPOINTS=a:2379,a:2389",
+        r"synod start --settings 'ann'\''s/n2/synod.toml'",
+        "synod.toml'\nThe same commands",
+        "  synod bootstrap\n",
+        "export SYNOD_CLIENT_ENDPOINTS=https://a:2379,https://a:2389",
+        r"ann'\''s/ca/client-root.pem' ETCDCTL_KEY='/",
+        r"synod certs client --dir 'ann'\''s' --name NAME",
         "n1, n2 share the machine a",
         "does not survive the loss of a node",
     ] {
@@ -184,6 +222,7 @@ fn a_node_directory_is_complete_private_and_never_overwritten() {
     for secret in [
         "ca",
         "ca/ca.key",
+        "ca/client-root.key",
         "admin.token",
         "n2/certificates/node.key",
         "n2/certificates/admin.token",
@@ -197,7 +236,7 @@ fn a_node_directory_is_complete_private_and_never_overwritten() {
     let files = fs::read_dir(moved.join("certificates")).expect("a directory").flatten();
     let mut names: Vec<_> = files.map(|file| file.file_name()).collect();
     names.sort();
-    assert_eq!(names, ["admin.token", "ca.pem", "node.key", "node.pem"]);
+    assert_eq!(names, ["admin.token", "ca.pem", "crl.pem", "node.key", "node.pem"]);
     let layers = SettingsLayers::new().with_file(&moved.join("synod.toml"));
     let settings = Settings::resolve(&layers.expect("readable")).expect("valid");
     assert!(server::check_certificates(&settings).is_empty() && settings.warnings().is_empty());

@@ -1,6 +1,6 @@
 //! Writes the directory of a new cluster for the Helm chart.
 
-use std::fs::{self, DirBuilder};
+use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
@@ -55,9 +55,6 @@ impl Installation {
             let text = self.format_values(cluster, values, region);
             write_new(&region_file(root, &region.name, VALUES_FILE), &text, 0o644)?;
         }
-        let ignored = root.join(".gitignore");
-        // An interrupted command leaves .secrets.yaml.new behind, and an editor may leave a backup.
-        fs::write(&ignored, "/ca/\n/admin.token\n/*/*secrets.yaml*\n/*/kubeconfig\n").map_err(creating(&ignored))?;
         self.save(&ca_dir)?;
 
         let directory = ClusterDirectory::open(root)?;

@@ -90,7 +90,7 @@ fn a_failed_renewal_changes_nothing_and_an_interrupted_one_can_be_repeated() {
         fs::read_dir(dir.join("shop/n1/certificates"))
             .expect("a directory")
             .count(),
-        4
+        5
     );
 }
 
@@ -235,6 +235,42 @@ fn a_new_node_gets_what_most_members_have_and_the_rest_is_reported() {
     assert_warns(&report, "synod certs renew --dir shop --node n4 --host ");
     let hosts = Vec::from_iter(inspect(dir, "shop/n4/certificates/node.pem").hosts);
     assert_eq!(hosts.join(" "), "127.0.0.1 ::1 balancer.example d.example localhost");
+}
+
+#[test]
+fn a_new_node_requires_certificates_if_a_member_does_and_gets_the_newest_revocations() {
+    let temporary = init();
+    let dir = temporary.path();
+    let open = read(dir, "shop/n1/synod.toml").replace("[client_tls]", "[client_tls]\nclient_cert_auth = false");
+    fs::write(dir.join("shop/n1/synod.toml"), open).expect("written");
+    run(dir, "synod certs ca --dir other --cluster other", 0);
+    for ca in ["other", "shop"] {
+        run(dir, &format!("synod certs client --offline --dir {ca} --name app"), 0);
+        run(dir, &format!("synod certs revoke --offline --dir {ca} --name app"), 0);
+    }
+    let (own, other) = (read(dir, "shop/ca/crl.pem"), read(dir, "other/crl.pem"));
+    assert_eq!(read(dir, "shop/n2/certificates/crl.pem"), own);
+    fs::write(dir.join("shop/n2/certificates/crl.pem"), &other).expect("written");
+
+    add(dir, "c.example,us");
+    let settings = read(dir, "shop/n3/synod.toml");
+    assert!(
+        settings.contains("trusted_ca_file") && !settings.contains("client_cert_auth"),
+        "{settings}"
+    );
+    assert!(settings.contains("[compaction]"), "{settings}");
+    assert_eq!(read(dir, "shop/n3/certificates/crl.pem"), other + &own);
+    assert_usable(dir, "n3");
+}
+
+#[test]
+fn a_renewal_does_not_readmit_the_revoked_first_client() {
+    let temporary = init();
+    let dir = temporary.path();
+    run(dir, "synod certs revoke --offline --dir shop --name root", 0);
+    let revoked = read(dir, "shop/ca/client-root.pem");
+    run(dir, RENEW, 0);
+    assert_eq!(read(dir, "shop/ca/client-root.pem"), revoked);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! A running cluster from `synod init --tls`: growth, renewal and expiry.
 
+mod closed;
 mod key_upgrade;
 mod moves;
 mod old_clients;
@@ -11,6 +12,7 @@ mod tenants;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use archive::Timestamp;
 use client::connection::{Connector, TlsOptions};
 use proto::etcdserverpb::kv_client::KvClient;
 use quorum::NodeId;
@@ -28,6 +30,7 @@ use crate::support::put;
 struct Shop {
     dir: TempDir,
     nodes: Vec<Value>,
+    initial_nodes: usize,
     runtime: Runtime,
     stop: Arc<AtomicBool>,
 }
@@ -46,10 +49,16 @@ impl Shop {
             &format!("synod init shop {flags}{nodes} -o json"),
             0,
         );
-        let report: Value = serde_json::from_str(&init.read("stdout")).expect("JSON");
+        Shop::new(dir, &init.read("stdout"))
+    }
+
+    fn new(dir: TempDir, report: &str) -> Shop {
+        let report: Value = serde_json::from_str(report).expect("JSON");
+        let nodes = report["nodes"].as_array().expect("nodes").clone();
         Shop {
             dir,
-            nodes: report["nodes"].as_array().expect("nodes").clone(),
+            initial_nodes: nodes.len(),
+            nodes,
             runtime: Runtime::new().expect("a runtime"),
             stop: Arc::default(),
         }
@@ -63,7 +72,12 @@ impl Shop {
     fn command(&self, index: usize, flags: &str) -> String {
         let timing =
             "--set timing.election_timeout=4s --set timing.request_timeout=30s --set timing.slow_node_threshold=0";
-        format!("{} {timing}{flags}", self.field(index, "command"))
+        let mut command = self.field(index, "command").to_owned();
+        // The initial members start unattended. An earlier release has put the flag into the command.
+        if index < self.initial_nodes && !command.contains("--bootstrap") {
+            command += &format!(" --bootstrap={}", Timestamp(Timestamp::now().0 + 3_600_000));
+        }
+        format!("{command} {timing}{flags}")
     }
 
     fn start(&self, index: usize, flags: &str) -> Process {

@@ -32,8 +32,8 @@ pub(super) struct Machine {
     pub(super) host: Host,
     /// Whether commands are sent to it. They are not while it joins, leaves or is fenced.
     pub(super) is_endpoint: bool,
-    /// The flag that bootstraps an initial member. As the manual says, it stays for the node's life.
-    pub(super) bootstrap: Option<String>,
+    /// Whether its next start has `--bootstrap`, because the earlier release lacks `synod bootstrap`.
+    pub(super) bootstraps: bool,
 }
 
 /// Dropping it kills the processes, and discards the volumes.
@@ -136,7 +136,7 @@ impl Deployment {
             member,
             host,
             is_endpoint: false,
-            bootstrap: None,
+            bootstraps: false,
         }))
     }
 
@@ -154,13 +154,14 @@ impl Deployment {
         let Machine {
             member,
             host,
-            bootstrap,
+            bootstraps,
             ..
         } = self.machine(node);
         let host = *host;
         // All machines share one network namespace.
         member.edit_settings(|settings| settings.replace("\"0.0.0.0:", &format!("\"{}:", host.address())));
-        member.arguments = Vec::from_iter(bootstrap.clone().into_iter().chain(join));
+        let bootstrap = std::mem::take(bootstraps).then(|| "--bootstrap".to_owned());
+        member.arguments = Vec::from_iter(bootstrap.into_iter().chain(join));
         member.set(&format!("data_dir={}", member.data().display()));
         member.set(&format!(
             "listen.keyspaces={KUBERNETES}={}:{KUBERNETES_PORT}",

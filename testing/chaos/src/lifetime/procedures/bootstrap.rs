@@ -19,7 +19,7 @@ use crate::plan::{DOMAIN, REGIONS};
 const TOPOLOGIES: [&[usize]; 5] = [&[1, 1, 1], &[2, 2], &[1, 2], &[2, 1, 1], &[2, 2, 1]];
 
 impl Lifetime {
-    /// Runs a command that only writes files, and is not disturbed.
+    /// Runs a command of the set-up, which is not disturbed.
     pub(super) async fn write_files(&mut self, line: &str) -> DrillResult<serde_json::Value> {
         let reply = self.execute(&CommandLine::parse(line), TIMEOUT).await?;
         if !reply.is_success() {
@@ -35,21 +35,25 @@ impl Lifetime {
         let flags = nodes
             .iter()
             .map(|(host, region)| format!(" --node {},{region},z{}", host.name(), host.0));
-        let init = format!("init {CLUSTER} --tls --domain {DOMAIN}{}", String::from_iter(flags));
-        let deadline = self.write_files(&init).await?["bootstrap_until"].take();
+        // Each keyspace chooses between logins, a tenant's CA and open access, so the port requires no certificate.
+        let init = format!("init {CLUSTER} --insecure --tls --domain {DOMAIN}");
+        self.write_files(&(init + &String::from_iter(flags))).await?;
         let old = self.deployment.old.clone();
         for (node, (host, region)) in (1..).zip(nodes) {
             self.deployment.configure(node)?;
             let machine = self.deployment.add_machine(node, host)?;
-            machine.bootstrap = deadline.as_str().map(|deadline| format!("--bootstrap={deadline}"));
             machine.is_endpoint = true;
             if let Some(old) = &old {
                 machine.member.binary.clone_from(old);
+                machine.bootstraps = true;
             }
             self.deployment.start(node, None)?;
             self.intent
                 .add_member(node, region, format!("{}:{}", host.name(), Ports::DEFAULT.peers));
             (self.intent.members.entry(node)).and_modify(|member| member.is_voter = Some(true));
+        }
+        if old.is_none() {
+            self.write_files("bootstrap").await?;
         }
         self.await_check(async |this| this.check_incarnation(1, 0).await)
             .await?;
