@@ -12,10 +12,12 @@
 //! | every member, for each configuration | [`VoteHistory::record`] | reports it to a learner that has missed it |
 //! | the admitted node, for each configuration | [`judge_votes`] | erases the due promotion once it has had a vote |
 //! | a node with a join document instead | [`judge_document`] | creates its data directory |
+//! | an initial member with an empty disk | [`judge_empty_disk`] | waits, bootstraps, or asks to join |
 //! | a command that removes members | [`find_removed_quorum`] | warns that they could bootstrap again |
 
 mod bootstrap;
 mod document;
+mod empty_disk;
 mod history;
 mod promotion;
 #[cfg(test)]
@@ -26,6 +28,7 @@ use quorum::{Configuration, ConfigurationErrors, Member, NodeId, Role};
 
 pub use bootstrap::find_removed_quorum;
 pub use document::{DocumentVerdict, StartReport, judge_document};
+pub use empty_disk::{EmptyDiskStep, PeerDisk, judge_empty_disk};
 pub use history::MemberHistory;
 pub use promotion::{PromotionError, PromotionPlan, UnsafePromotionError, is_promoted, promote, target_role};
 pub use vote_history::{VoteHistory, VoteReport, VoteVerdict, judge_votes};

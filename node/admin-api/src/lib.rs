@@ -4,6 +4,7 @@
 //! nodes of different releases exchange these types, so their JSON must stay compatible.
 //! `docs/reference/http-api.md` is the reference.
 
+pub mod bootstrap;
 pub mod certificates;
 pub mod comparison;
 pub mod diagnostics;

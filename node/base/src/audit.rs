@@ -5,18 +5,19 @@
 
 use std::fmt::{self, Display, Write as _};
 use std::net::SocketAddr;
-use std::sync::OnceLock;
+
+use parking_lot::RwLock;
 
 /// The size at which a text is truncated, because clients choose names of any length.
 pub const MAX_TEXT_BYTES: usize = 512;
 
 type Sink = Box<dyn Fn(Event, Outcome) + Send + Sync>;
 
-static SINK: OnceLock<Sink> = OnceLock::new();
+static SINK: RwLock<Option<Sink>> = RwLock::new(None);
 
-/// Sends all later events to `sink`, which must not block. Only the first call has an effect.
+/// Sends all later events to `sink`, which must not block.
 pub fn install(sink: Sink) {
-    SINK.get_or_init(|| sink);
+    *SINK.write() = Some(sink);
 }
 
 /// The caller of an action.
@@ -143,7 +144,7 @@ impl Event {
 
     /// Records the event.
     pub fn record(self, outcome: Outcome) {
-        if let Some(sink) = SINK.get() {
+        if let Some(sink) = &*SINK.read() {
             sink(self, outcome);
         }
     }

@@ -46,7 +46,7 @@ impl BootstrapMode {
             Self::Until(end) if end <= now => {
                 tracing::warn!(
                     seconds_ago = (now - end).whole_seconds(),
-                    "--bootstrap deadline has passed; set a later one only if this node has never run"
+                    "--bootstrap deadline has passed; for a new cluster, run `synod bootstrap`"
                 );
                 Ok(false)
             }

@@ -7,7 +7,7 @@ use clap::builder::StyledStr;
 
 /// The heading of each group, and its commands.
 pub(crate) const GROUPS: [(&str, &[&str]); 7] = [
-    ("Get started", &["dev", "demo", "init"]),
+    ("Get started", &["dev", "demo", "init", "bootstrap"]),
     ("Run a node", &["start", "settings", "drain", "maintenance", "disk"]),
     (
         "Observe a cluster",

@@ -21,6 +21,7 @@ mod command_groups;
 mod compatibility;
 mod completions;
 mod connection_flags;
+mod create_cluster;
 pub mod demo;
 mod dev;
 mod disk;
@@ -75,6 +76,7 @@ Examples:
   synod init shop --node 10.1.0.1,us-east-1 --node 10.2.0.1,eu-west-1 --node 10.3.0.1,ap-northeast-1
   synod demo
   synod start --settings /etc/synod/synod.toml
+  synod bootstrap --endpoints 10.1.0.1:7480
   synod status --endpoints 127.0.0.1:7480,127.0.0.1:7481
   synod quorum check cluster.toml
   synod quorum apply --system 'weighted 4/4 of (1=2, 2=2, 3, 4, 5)' --dry-run
@@ -106,6 +108,7 @@ enum Command {
     Dev(dev::Arguments),
     Init(init::Arguments),
     Start(start::Arguments),
+    Bootstrap(create_cluster::Arguments),
     Settings(settings_check::Arguments),
     Status(status::Arguments),
     Top(top::Arguments),
@@ -146,6 +149,7 @@ fn execute(line: CommandLine, release_memory: fn()) -> ExitCode {
         Command::Dev(arguments) => dev::run(&arguments, release_memory),
         Command::Init(arguments) => init::run(&arguments),
         Command::Start(arguments) => start::run(&arguments, release_memory),
+        Command::Bootstrap(arguments) => create_cluster::run(&arguments),
         Command::Settings(arguments) => settings_check::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
         Command::Top(arguments) => top::run(&arguments),

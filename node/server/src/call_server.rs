@@ -99,6 +99,7 @@ impl CallServer {
         }
         match request {
             CallRequest::HasRun => has_run(&logs.default.status(), node),
+            CallRequest::ReportDisk | CallRequest::PrepareDisk => CallResponse::Later("that node has data".to_owned()),
             CallRequest::Admit(_) if logs.default.status().may_stop.is_some() => CallResponse::Removed,
             CallRequest::Admit(applicant) => match &self.join_handler {
                 Some(join_handler) => join_handler.admit(from, peer, applicant).await,

@@ -12,6 +12,7 @@ mod address_warning;
 pub mod admin;
 mod advertise;
 mod audit;
+mod bootstrap;
 mod call_access;
 mod call_server;
 mod calls;

@@ -1,13 +1,16 @@
 //! The peer port and the admin port of a node that runs no log yet: it waits to bootstrap or to join, or it is fenced.
 
+use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use admin_api::FailureBody;
 use api::DefaultKeyspaceResolver;
 use api::listen::{self, AcceptedConnection, Port, PortTls};
-use axum::extract::State;
-use axum::http::{StatusCode, Uri};
+use axum::extract::{ConnectInfo, State};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
 use base::failure::{FatalError, during};
@@ -19,6 +22,7 @@ use tokio::time::timeout;
 use tonic::codegen::Service as _;
 use transport::Transport;
 
+use crate::bootstrap::Coordinator;
 use crate::certificates::renewal;
 use crate::group::FrameRouter;
 use crate::peer_port;
@@ -71,22 +75,47 @@ pub(crate) struct WaitingPage(watch::Sender<Option<Notice>>);
 #[derive(Clone)]
 struct Notice {
     reason: String,
-    /// Whether `/livez` passes. If it fails, Kubernetes restarts the node, which then reads corrected settings.
-    is_live: bool,
+    awaited: Awaited,
+}
+
+#[derive(Clone)]
+enum Awaited {
+    /// Peers must admit the node, or confirm its join document.
+    Admission,
+    /// Peers must confirm a start with `--bootstrap`.
+    Confirmation,
+    /// An administrator must run `synod bootstrap`, unless the cluster turns out to exist.
+    Bootstrap(Coordinator),
+    /// The node is fenced.
+    Readmission,
 }
 
 impl WaitingPage {
-    /// Shows why the node cannot start yet.
+    /// Shows why the node cannot join yet.
     pub(crate) fn report(&self, reason: String) {
-        self.0.send_replace(Some(Notice { reason, is_live: false }));
+        self.show(reason, Awaited::Admission);
     }
 
-    /// Shows that the node is fenced. A restart would not change that.
+    /// Shows why a node with `--bootstrap` cannot start yet.
+    pub(crate) fn report_unattended_bootstrap(&self, reason: String) {
+        self.show(reason, Awaited::Confirmation);
+    }
+
+    /// Shows that the node waits for `synod bootstrap`, and passes that command's requests to `coordinator`.
+    pub(crate) fn report_awaiting_bootstrap(&self, reason: String, coordinator: Coordinator) {
+        self.show(reason, Awaited::Bootstrap(coordinator));
+    }
+
+    /// Shows that the node is fenced.
     pub(crate) fn report_fenced(&self, reason: String) {
-        self.0.send_replace(Some(Notice { reason, is_live: true }));
+        self.show(reason, Awaited::Readmission);
     }
 
-    /// Opens the admin port once there is a reason, and rejects all requests with it. Returns only after a failure.
+    fn show(&self, reason: String, awaited: Awaited) {
+        self.0.send_replace(Some(Notice { reason, awaited }));
+    }
+
+    /// Opens the admin port once there is a reason, and rejects requests with it. Returns only after a failure.
     async fn serve(&self, settings: &Settings) -> FatalError {
         // This page holds the sender, so the wait cannot fail.
         let _ = self.0.subscribe().wait_for(Option::is_some).await;
@@ -94,7 +123,8 @@ impl WaitingPage {
             Ok(port) => port,
             Err(error) => return error,
         };
-        let router: Router = Router::new().fallback(respond).with_state(self.clone());
+        let state = (self.clone(), settings.admin_token_file.clone());
+        let router: Router = Router::new().fallback(respond).with_state(state);
         let serve = move |connection: AcceptedConnection| {
             let router = router.clone();
             listen::http::serve(
@@ -120,12 +150,28 @@ fn bind_admin_port(settings: &Settings) -> Result<Port, FatalError> {
     Ok(Port { tls, ..listener.into() })
 }
 
-async fn respond(State(page): State<WaitingPage>, uri: Uri) -> Response {
+async fn respond(
+    State((page, token_file)): State<(WaitingPage, Option<PathBuf>)>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    request: Parts,
+) -> Response {
     let notice = page.0.borrow().clone();
-    let Notice { reason, is_live } = notice.expect("the port opens after the first notice");
-    if is_live && uri.path() == "/livez" {
-        return "ok\n".into_response();
+    let Notice { reason, awaited } = notice.expect("the port opens after the first notice");
+    let is_bootstrap = request.method == Method::POST && request.uri.path() == admin_api::bootstrap::PATH;
+    match awaited {
+        // These waits end only through an administrator. In the others `/livez` fails, so that Kubernetes restarts the
+        // node, which then reads corrected settings.
+        Awaited::Bootstrap(_) | Awaited::Readmission if request.uri.path() == "/livez" => "ok\n".into_response(),
+        Awaited::Bootstrap(coordinator) if is_bootstrap => {
+            crate::http::bootstrap::create(&coordinator, token_file.as_deref(), peer, &request.headers).await
+        }
+        Awaited::Admission | Awaited::Readmission if is_bootstrap => {
+            let reason = format!("this node belongs to an existing cluster, and cannot create one: {reason}");
+            (StatusCode::CONFLICT, Json(FailureBody::refused(&reason, false))).into_response()
+        }
+        _ => {
+            let body = FailureBody::refused(&reason, true);
+            (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response()
+        }
     }
-    let body = FailureBody::refused(&reason, true);
-    (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response()
 }

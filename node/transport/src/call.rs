@@ -109,6 +109,11 @@ impl PeerCallError {
         }
     }
 
+    /// Returns whether the callee has rejected this node, whose number is `me`, because its certificate is revoked.
+    pub fn is_own_revocation(&self, me: quorum::NodeId) -> bool {
+        matches!(self, Self::Rejected(rejection) if rejection.is_own_revocation(me))
+    }
+
     /// Returns whether the callee does not accept calls yet.
     pub fn is_starting(&self) -> bool {
         matches!(self, Self::Rejected(PeerRejection::RefusedByPeer(reason)) if *reason == Self::Starting.to_string())

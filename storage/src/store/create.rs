@@ -19,7 +19,7 @@ use paxos::Slot;
 use super::state::{directory, remove_file};
 use super::volume::is_ignorable;
 use super::{
-    DAMAGED_STATE_DIR, DIVERGED_STATE_DIR, JOURNAL_UNUSABLE_FILE, STATE_DAMAGED_FILE, StoreError, incoming_dir,
+    DAMAGED_STATE_DIR, DIVERGED_STATE_DIR, JOURNAL_UNUSABLE_FILE, STATE_DAMAGED_FILE, Store, StoreError, incoming_dir,
     journal_dir, put_owner, state_dir,
 };
 use crate::files::{exists, optional};
@@ -38,8 +38,21 @@ pub enum DirectoryStatus {
     Strangers,
     /// A data directory whose creation was interrupted; no node has run on it.
     HalfMade,
-    /// A data directory for [`Store::start`](super::Store::start).
+    /// A data directory for [`Store::start`].
     Something,
+}
+
+impl Store {
+    /// The file with which a node marks a directory in which it may create a store. The directory still counts as empty.
+    pub const BOOTSTRAP_PERMIT: &str = "bootstrap-permit";
+
+    /// Creates an empty data directory and its parents durably, unless it exists.
+    ///
+    /// # Errors
+    /// Returns the I/O error.
+    pub fn create_directory(dir: &Path) -> io::Result<()> {
+        create_dir_durably(dir)
+    }
 }
 
 /// Returns the temporary subdirectory in which a new store is built.
@@ -94,13 +107,14 @@ pub(crate) fn status(dir: &Path) -> io::Result<DirectoryStatus> {
     })
 }
 
-/// Returns the sorted names in the directory, except fenced data and those that the file system created.
+/// Returns the sorted names in the directory, except fenced data, the permit and those that the file system created.
 fn unrelated_entries(dir: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in optional(fs::read_dir(dir))?.into_iter().flatten() {
         let entry = entry?;
-        if !is_ignorable(&entry)? && entry.file_name() != super::Store::FENCED_DIR {
-            names.push(entry.file_name().to_string_lossy().into_owned());
+        let name = entry.file_name();
+        if !is_ignorable(&entry)? && name != Store::FENCED_DIR && name != Store::BOOTSTRAP_PERMIT {
+            names.push(name.to_string_lossy().into_owned());
         }
     }
     names.sort();

@@ -9,6 +9,7 @@ mod queue;
 mod record;
 
 use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -49,6 +50,18 @@ struct WriterState {
 
 impl AuditLog {
     pub(crate) fn start(settings: &Settings, registry: &Registry) -> io::Result<AuditLog> {
+        AuditLog::start_with(settings, settings.audit_file.clone(), registry)
+    }
+
+    /// Starts the audit log of a node whose data directory must stay empty. The ordinary log replaces a file in there.
+    pub(crate) fn start_without_data(settings: &Settings) -> io::Result<AuditLog> {
+        let data_dir = resolve(&settings.data_dir)?;
+        let file = settings.audit_file.as_deref().map(resolve).transpose()?;
+        let file = file.filter(|file| !file.starts_with(&data_dir));
+        AuditLog::start_with(settings, file, &Registry::new())
+    }
+
+    fn start_with(settings: &Settings, file: Option<PathBuf>, registry: &Registry) -> io::Result<AuditLog> {
         if settings.audit_file.is_some() {
             // Log rotation often sends SIGHUP, which would otherwise terminate the node.
             signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::default())?;
@@ -58,13 +71,21 @@ impl AuditLog {
             changed: Condvar::new(),
             metrics: AuditMetrics::new(registry),
         });
-        let output = AuditOutput::new(settings.audit_file.clone(), settings.node, shared.metrics.clone());
+        let output = AuditOutput::new(file, settings.node, shared.metrics.clone());
         let (writer, sink) = (shared.clone(), shared.clone());
         let thread = std::thread::Builder::new().name("audit".to_owned());
         thread.spawn(move || writer.write_until_closed(&output))?;
         base::audit::install(Box::new(move |event, outcome| sink.enqueue(event, outcome)));
         Ok(AuditLog(shared))
     }
+}
+
+/// Returns the absolute form of `path`, without symbolic links in the part that exists.
+fn resolve(path: &Path) -> io::Result<PathBuf> {
+    let path = std::path::absolute(path)?;
+    let resolve_at = |base: &Path| Some(base.canonicalize().ok()?.join(path.strip_prefix(base).ok()?));
+    let resolved = path.ancestors().find_map(resolve_at);
+    Ok(resolved.map_or(path, |resolved| resolved.components().collect()))
 }
 
 impl Drop for AuditLog {

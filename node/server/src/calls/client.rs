@@ -12,7 +12,7 @@ use transport::frames::FrameScope;
 use transport::{CallPath, PeerAddress, PeerCallError, Transport};
 
 use super::recovery_messages::RecoveryCall;
-use super::{Call, CallRequest, CallResponse, UNKNOWN_CALL, Voters};
+use super::{Call, CallRequest, CallResponse, UNKNOWN_CALL, Voters, WAITING_TO_BOOTSTRAP};
 
 /// The reason why a call has not returned its response.
 #[derive(Debug, thiserror::Error)]
@@ -62,7 +62,11 @@ impl CallError {
 
     /// Returns whether the callee runs, but serves neither calls nor administrators yet.
     pub(crate) fn is_starting(&self) -> bool {
-        matches!(self, CallError::Connection(cause) if cause.is_starting())
+        match self {
+            CallError::Connection(cause) => cause.is_starting(),
+            CallError::Later(reason) => reason == WAITING_TO_BOOTSTRAP,
+            _ => false,
+        }
     }
 }
 
@@ -90,6 +94,11 @@ impl CallClient {
     /// Returns the ID of the last recovery that this node knows, or 0.
     pub(crate) fn generation(&self) -> u64 {
         self.transport.generation()
+    }
+
+    /// Returns whether a call has failed because this node's certificate is revoked.
+    pub(crate) fn is_revoked(&self, error: &CallError) -> bool {
+        matches!(error, CallError::Connection(cause) if cause.is_own_revocation(self.me))
     }
 
     /// Returns the links between all members, as far as this node knows them.

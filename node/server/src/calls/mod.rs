@@ -132,6 +132,14 @@ define_calls! {
     HasRun -> HasRun(has_run: bool),
         kind: OwnMembership, since: 10, timeout: MAX_TIMEOUT;
 
+    /// Asks a node with an empty disk whether that is prepared (A15). Any other node declines it.
+    ReportDisk -> EmptyDisk(is_prepared: bool),
+        kind: OwnMembership, since: 13, timeout: MAX_TIMEOUT;
+
+    /// Asks a node with an empty disk to prepare it (A15). Sent by the initial member that an administrator has asked.
+    PrepareDisk -> DiskPrepared,
+        kind: OwnMembership, since: 13, timeout: Duration::from_secs(15);
+
     /// Requests a new identity. Fields other than the number, name and region are used only if the node is not a member
     /// yet.
     Admit(applicant: Member) -> Admitted(grant: Box<JoinGrant>),
@@ -245,6 +253,10 @@ impl CallRequest {
 pub(crate) enum CallResponse {
     /// Whether the responder knows that the caller has been started before.
     HasRun(bool),
+    /// The responder has no data. The content tells whether its disk is prepared.
+    EmptyDisk(bool),
+    /// The responder's disk is prepared.
+    DiskPrepared,
     /// The caller has a new identity.
     Admitted(Box<JoinGrant>),
     /// The responder admits no node, because it has been removed from the cluster.

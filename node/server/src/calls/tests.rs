@@ -48,6 +48,8 @@ fn calls_about_membership_keep_their_json() {
     let votes = json!({"epochs": [4, 5], "has_voted": true});
 
     check(HasRun, json!("has_run"), json!({"has_run": true}));
+    check(ReportDisk, json!("report_disk"), json!({"empty_disk": true}));
+    check(PrepareDisk, json!("prepare_disk"), json!("disk_prepared"));
     check_with(Admit, json!({"admit": member()}), json!({"admitted": grant}));
     check_with(IsSuperseded, json!({"is_superseded": 2}), json!({"is_superseded": false}));
     check_with(HasStarted, json!({"has_started": 2}), json!({"has_started": "not_started"}));

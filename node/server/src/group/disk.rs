@@ -61,8 +61,9 @@ pub(crate) fn open(
         }
         (DirectoryStatus::Nothing | DirectoryStatus::Strangers, false) => {
             return Err(FatalError(format!(
-                "there is no data in {}. If its volume is not mounted or `data_dir` is wrong, correct that. If this is an initial member of a new \
-                 cluster, start it with --bootstrap. If its disk was lost, it must not vote again under its old identity: it would have forgotten what it promised. {}",
+                "there is no data in {}. If its volume is not mounted or `data_dir` is wrong, correct that. A new \
+                 member needs an empty directory. If its disk was lost, it must not vote again under its old \
+                 identity: it would have forgotten what it promised. {}",
                 dir.display(),
                 rejoin_instructions(me.node)
             )));
@@ -86,6 +87,10 @@ pub(crate) fn open(
     settings
         .save_initial_configuration()
         .map_err(during("cannot store the initial configuration in the data directory"))?;
+    if settings.keyspace.is_none() {
+        // A15: the permit must not outlast the first promise.
+        crate::bootstrap::permit::remove(dir).map_err(during("cannot remove the bootstrap permit"))?;
+    }
     let newest = store.recovered.configurations.as_ref().map(Configurations::newest);
     if let Some(remark) = settings.ignored_configuration_warning(newest) {
         warn!("{remark}");

@@ -109,6 +109,18 @@ pub(super) async fn authenticate(
     }
 }
 
+/// Identifies the caller at a node that has no data, and so no named tokens.
+pub(super) fn authenticate_without_state(
+    file: Option<&Path>,
+    credentials: &Credentials<'_>,
+) -> Result<Caller, AdminAuthError> {
+    match file {
+        Some(file) => check_file(file, credentials.token),
+        None if credentials.token.is_some_and(token::is_named) => Err(VerifyError::StateIncomplete.into()),
+        None => check_local(credentials),
+    }
+}
+
 pub(super) fn check_role(role: AdminRole, needed: AdminRole) -> Result<(), AdminAuthError> {
     let error = AdminAuthError::InsufficientRole { role, needed };
     role.includes(needed).then_some(()).ok_or(error)

@@ -8,6 +8,7 @@
 //! * `/v1/verdict`: whether every keyspace works, and which failures all of them survive.
 //! * `/v1/links`: the links between all members.
 //! * `/console/`: the console and its API (`console`).
+//! * `POST /v1/bootstrap`: creates the cluster ([`bootstrap`]).
 //! * `POST /v1/reconfigure`: changes the configuration ([`reconfigure`]).
 //! * `/v1/backup`: downloads a backup of the log.
 //! * `/v1/hash`, `POST /v1/drill`: restore drills ([`drill`]).
@@ -32,6 +33,7 @@
 mod admin_auth;
 mod audit;
 mod authorization;
+pub(crate) mod bootstrap;
 pub(crate) mod certificates;
 mod comparison;
 mod console;
@@ -142,6 +144,7 @@ fn refusal(code: StatusCode, reason: &impl ToString) -> Response {
 
 fn router(admin_state: Arc<AdminState>) -> Router {
     let of_the_node = Router::new()
+        .route(admin_api::bootstrap::PATH, post(bootstrap::report_existing))
         .route("/v1/drain", post(drain::drain))
         .route(admin_api::log_level::PATH, get(log_level::show).post(log_level::change))
         .merge(tokens::router())

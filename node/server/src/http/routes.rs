@@ -6,7 +6,7 @@ use storage::machine::AdminRole::{self, Admin, Backup, Maintainer, Viewer};
 
 use self::Kind::{Cluster, ClusterOrDryRun, Download, Keyspace, KeyspaceOrDryRun, Query};
 use super::audit::AuditEntry;
-use super::{keyspaces, reconfigure, recovery};
+use super::{bootstrap, keyspaces, reconfigure, recovery};
 
 /// One method of some paths.
 pub struct Route {
@@ -78,6 +78,7 @@ pub const ROUTES: &[Route] = &[
     route(Maintainer, "POST", &["/v1/comparison"], "keyspace.compare", Keyspace),
     route(Maintainer, "POST", &["/v1/log-level"], "log_level.change", Cluster),
 
+    route(Admin, "POST", &["/v1/bootstrap"], bootstrap::ACTION, Cluster),
     route(Admin, "POST", &["/v1/reconfigure"], "configuration.change", KeyspaceOrDryRun(reconfigure::inspect)),
     route(Admin, "POST", &["/v1/keyspaces"], "keyspace.change", ClusterOrDryRun(keyspaces::inspect)),
     route(Admin, "POST", &["/v1/comparison/trust"], "keyspace.trust", Keyspace),

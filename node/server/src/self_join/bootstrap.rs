@@ -98,7 +98,7 @@ async fn poll_until_known(
                 reasons.join("; "),
             );
             warn!(missing, "{awaited}: {PEER_ADVICE}");
-            waiting.report(format!("{awaited}: {PEER_ADVICE}. Missing: {missing}"));
+            waiting.report_unattended_bootstrap(format!("{awaited}: {PEER_ADVICE}. Missing: {missing}"));
             reported = reasons;
         }
         sleep(RETRY_INTERVAL).await;

@@ -17,8 +17,9 @@ use transport::Transport;
 
 use super::seeds::Seeds;
 use super::{bootstrap, marker, promotion, used_document};
+use crate::bootstrap::WaitOutcome;
 use crate::calls::{self, CallClient, CallError, JoinGrant};
-use crate::group::disk::directory_status;
+use crate::group::disk::{check_access, directory_status};
 use crate::group::options::identity;
 use crate::waiting::{WaitingPage, with_transport};
 use crate::{StartOptions, options};
@@ -39,8 +40,7 @@ enum AdmissionError {
     #[error("{0}")]
     Refused(String),
     #[error(
-        "{}If this is an initial member of a new cluster, start it with --bootstrap. Otherwise start it again, \
-         name present members in self_join.seeds, or admit it by hand. {}",
+        "{}Start it again, name present members in self_join.seeds, or admit it by hand. {}",
         list_reasons(.reasons),
         rejoin_instructions(*.me)
     )]
@@ -75,8 +75,9 @@ enum DirectoryError {
 }
 
 /// If the disk is empty and self-join is enabled, gets an identity from the cluster and creates the data directory.
-/// Returns the new value of [`StartOptions::bootstrap`], which is false after a self-join. A join document takes
-/// precedence, and is checked with the peers.
+/// An initial member first waits until the cluster exists, or is created with it. Returns the new value of
+/// [`StartOptions::bootstrap`], which is false after a self-join. A join document takes precedence, and is checked with
+/// the peers.
 pub(crate) fn join_if_empty(settings: &mut Settings, start: &StartOptions) -> Result<bool, FatalError> {
     let may_bootstrap = start.bootstrap;
     let is_empty = matches!(
@@ -90,7 +91,12 @@ pub(crate) fn join_if_empty(settings: &mut Settings, start: &StartOptions) -> Re
         return Ok(may_bootstrap);
     }
     let Some(self_join) = settings.self_join.clone().filter(|_| is_empty) else {
-        return Ok(may_bootstrap);
+        let must_wait = is_empty && !may_bootstrap && settings.introduced.is_none();
+        return if must_wait {
+            wait_without_self_join(settings)
+        } else {
+            Ok(may_bootstrap)
+        };
     };
     if settings.introduced.is_some() {
         // An earlier process was admitted but died before its data directory was complete. That process never took
@@ -111,6 +117,17 @@ pub(crate) fn join_if_empty(settings: &mut Settings, start: &StartOptions) -> Re
     Ok(false)
 }
 
+/// Returns whether this node bootstraps. If not, it cannot start.
+fn wait_without_self_join(settings: &Settings) -> Result<bool, FatalError> {
+    check_access(&settings.data_dir)?;
+    check_writable(&settings.data_dir).map_err(during("cannot create the data directory"))?;
+    let outcome = with_transport(settings, async |transport, waiting| {
+        let seeds = Seeds::new(settings, transport.clone());
+        crate::bootstrap::wait(settings, transport, &seeds, waiting).await
+    })?;
+    Ok(matches!(outcome, WaitOutcome::Create))
+}
+
 /// Requests admission from the peers. Returns `None` if this node should bootstrap instead. `newcomer` describes the
 /// node if it is not an initial member.
 async fn join_or_bootstrap(
@@ -127,6 +144,10 @@ async fn join_or_bootstrap(
         if !bootstrap::has_run_before(settings, &caller, &mut seeds, calls, waiting).await {
             return Ok(None);
         }
+    } else if initial.is_some()
+        && let WaitOutcome::Create = crate::bootstrap::wait(settings, transport, &seeds, waiting).await?
+    {
+        return Ok(None);
     }
     let me = initial.or(newcomer).expect("a node is an initial member or a new one");
     info!(node = %me.node, "data directory is empty, requesting a new identity from peers");

@@ -17,7 +17,7 @@
 //! [`control::join`] decides about admission and promotion, and this module executes those decisions.
 //!
 //! * [`joiner`]: the node that requests an identity
-//! * [`bootstrap`]: whether an initial member with an empty disk has run before
+//! * [`bootstrap`]: whether an initial member with an empty disk and `--bootstrap` has run before
 //! * [`join_handler`]: the node that handles the request
 //! * [`promotion`]: a new member becomes a voter
 //! * [`marker`]: whether that member has been a voter before
@@ -45,6 +45,7 @@ use crate::directory::OtherKeyspaces;
 pub(crate) use audit::record_change;
 pub(crate) use join_handler::JoinHandler;
 pub(crate) use marker::report_votes;
+pub(crate) use seeds::Seeds;
 
 /// If self-join is enabled, starts the task that promotes this node to a voter, and returns the handler for other
 /// nodes' join requests. Must be called within the tokio runtime.

@@ -4,8 +4,10 @@
 //! member that has lost its disk, so that node can call them back. It does not know which certificates are revoked, so
 //! it asks such a peer for admission only after a long silence of all configured seeds.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use quorum::NodeId;
 use settings::Settings;
 use transport::{PeerAddress, Transport};
 
@@ -16,7 +18,7 @@ use crate::calls::CallError;
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Selects the peers for each round of calls.
-pub(super) struct Seeds {
+pub(crate) struct Seeds {
     configured: Vec<PeerAddress>,
     transport: Transport,
     /// When a configured seed last responded, or else when the calls began.
@@ -33,7 +35,11 @@ impl Seeds {
         }
     }
 
-    pub(super) fn is_configured(&self, peer: &PeerAddress) -> bool {
+    pub(crate) fn configured_nodes(&self) -> BTreeSet<NodeId> {
+        self.configured.iter().map(|peer| peer.node).collect()
+    }
+
+    pub(crate) fn is_configured(&self, peer: &PeerAddress) -> bool {
         self.configured.contains(peer)
     }
 
@@ -44,7 +50,7 @@ impl Seeds {
     }
 
     /// Returns the configured seeds and the inbound peers.
-    pub(super) fn all(&self) -> Vec<PeerAddress> {
+    pub(crate) fn all(&self) -> Vec<PeerAddress> {
         [self.configured.clone(), self.inbound()].concat()
     }
 
@@ -59,7 +65,9 @@ impl Seeds {
 
     /// Records the last response of `peer` in a round.
     pub(super) fn record<R>(&mut self, peer: &PeerAddress, response: &Result<R, CallError>) {
-        let is_silent = matches!(response, Err(error) if !error.is_response() || matches!(error, CallError::Removed));
+        let is_useless =
+            |error: &CallError| !error.is_response() || error.is_starting() || matches!(error, CallError::Removed);
+        let is_silent = response.as_ref().is_err_and(is_useless);
         if self.is_configured(peer) && !is_silent {
             self.silent_since = Instant::now();
         }
