@@ -65,6 +65,7 @@ use reads::short_reads::ShortReadScheduler;
 pub use request_memory::RequestMemory;
 pub use serve::{serve, serve_keyspace};
 pub use services::backup_page::backup_page;
+pub use services::backup_source::StoreIdLookup;
 pub use services::client_url::KeyspaceUrls;
 pub use services::recent_clients::RecentClients;
 pub use services::watch;
@@ -115,6 +116,8 @@ pub struct Api {
     keyspace: Arc<str>,
     /// Closes the keyspace while its own client CA is not loaded; `None` for `default`.
     client_ca_gate: Option<Arc<ClientCaGate>>,
+    /// Identifies the store of a backup.
+    store_id: Option<StoreIdLookup>,
     /// Whether clients may change membership and leadership.
     cluster_operations: bool,
     /// The version that clients see, and parse to detect features.
@@ -244,6 +247,7 @@ impl Api {
             origins: Arc::new(AllowedOrigins::none()),
             keyspace_urls: None,
             client_ca_gate: None,
+            store_id: None,
             keyspace: settings::keyspace::DEFAULT.into(),
             cluster_operations: true,
             etcd_version: EtcdVersion::DEFAULT,

@@ -165,7 +165,9 @@ fn parse_local_time(text: &str) -> Option<(i64, String)> {
     let stem = [".snap", ".seg"]
         .into_iter()
         .find_map(|suffix| text.strip_suffix(suffix));
-    let text = stem.and_then(|stem| stem.rsplit('-').next()).unwrap_or(text);
+    // The time in a name may be followed by a hexadecimal ID.
+    let in_name = stem.and_then(|stem| stem.rsplit('-').find(|part| part.contains('t')));
+    let text = in_name.unwrap_or(text);
     let mut text = Vec::from_iter(text.split_whitespace()).join(" ");
     if text.starts_with(|c: char| c.is_ascii_digit()) {
         // `date -Ins` writes a decimal comma.
@@ -268,6 +270,7 @@ mod tests {
             "2026-12-26 12:15 UTC+2",
             "20261226T101500Z",
             "backup-20261226T101500Z.snap",
+            "backup-20261226T101500Z-3dec5c99531db185.snap",
             "s3://b/shop-c1/orders-1d/bases/00000000000000000001-2-20261226T101500.000Z.snap",
             "00000000000000000004-00000000000000000001-00000000000000000004-5-20261226T101500.000Z.seg",
             "Sat, 26 Dec 2026 11:15:00 +0100",

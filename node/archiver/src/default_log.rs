@@ -11,7 +11,7 @@ use status::Role;
 use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, PlacementBackup};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use tracing::debug;
+use tracing::{debug, warn};
 use transport::wire::KEYSPACES_SINCE;
 
 use super::clock_check::ClockSample;
@@ -68,6 +68,20 @@ impl DefaultLog {
         self.stored_history_id().map(|stored| self.after_recoveries(stored))
     }
 
+    /// Returns the ID that the backup files of a log get. The log of a keyspace has a random ID already, and `default`
+    /// uses the history ID, which is created if necessary.
+    pub(super) async fn store_id(&self, log: u64) -> Option<u64> {
+        if log != self.replica.status().cluster_id {
+            return Some(self.after_recoveries(log));
+        }
+        if self.history_id().is_none()
+            && let Err(error) = self.create_history_id().await
+        {
+            warn!(%error, "failed to create the history ID for a backup file");
+        }
+        self.history_id()
+    }
+
     /// H15: each recovery that may lose writes changes the ID. A node has the recovery's record before it applies any
     /// recovered entry, whereas a command in `default` could arrive after those of another log.
     fn after_recoveries(&self, stored: u64) -> u64 {
@@ -109,7 +123,7 @@ impl DefaultLog {
         samples
     }
 
-    /// Gives the cluster a history ID, unless it has one. Only the leader of `default` calls this.
+    /// Gives the cluster a history ID, unless it has one.
     pub(super) async fn create_history_id(&self) -> Result<(), ArchiverError> {
         self.replace_stored_id(|stored| stored == 0).await
     }

@@ -67,6 +67,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, OnceLock, Weak};
 use std::time::Duration;
 
+use backup::StoreId;
 use base::failure::{FatalError, during};
 use control::recovery::Participant;
 use engine::backup::BackupProgress;
@@ -74,6 +75,7 @@ use engine::current_state::StateHandle;
 use engine::metrics::BackupMetrics;
 use engine::requests::RequestHandle;
 use parking_lot::Mutex;
+use paxos::ClusterId;
 use prometheus::Registry;
 use quorum::NodeId;
 use settings::Settings;
@@ -176,6 +178,11 @@ impl ArchiverRuntime {
         let list = async move { Ok::<_, ArchiverError>(destination.bucket().await?.list_directories("").await?) };
         let listed = self.runtime.as_ref()?.spawn(list).await.ok()?;
         listed.err().map(|error| error.to_string())
+    }
+
+    /// Returns the ID that tells this log's backup files from all others, unless the cluster cannot assign one now.
+    pub async fn store_id(&self, log: ClusterId) -> Option<StoreId> {
+        self.default.get()?.store_id(log.0).await.map(StoreId)
     }
 
     /// Starts the archiver of one log. It outlives replacements of the log's state.

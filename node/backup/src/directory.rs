@@ -1,11 +1,14 @@
-//! A directory of backups, each named by its start time.
+//! A directory of backups, each named by its start time and its store: `backup-20261121T231500Z-STORE.snap`.
+//!
+//! The name has the store, because an encrypted file or an object in cold storage cannot be read to find it.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use time::{Date, Duration, Month, OffsetDateTime};
 
-use super::BackupFileError;
+use super::{BackupFileError, StoreId};
 
 const PREFIX: &str = "backup-";
 const SUFFIX: &str = ".snap";
@@ -32,61 +35,82 @@ impl BackupDirectory {
 
     /// Returns the path for a backup that starts at `now`. If the clock is wrong and the newest backup has a later
     /// timestamp, the new backup gets that timestamp plus one second, so that names still sort in order of creation.
-    pub fn next_path(&self, now: OffsetDateTime) -> Result<PathBuf, BackupFileError> {
-        let last = self.list(SUFFIX)?.iter().rev().find_map(|path| time_of(path));
-        let least = last.map_or(now, |last| last.saturating_add(Duration::SECOND));
-        let at = now.max(least).to_utc();
-        let (date, clock) = (at.date(), at.time());
-        Ok(self.dir.join(format!(
-            "{PREFIX}{:04}{:02}{:02}T{:02}{:02}{:02}Z{SUFFIX}",
-            date.year(),
-            u8::from(date.month()),
-            date.day(),
-            clock.hour(),
-            clock.minute(),
-            clock.second()
-        )))
+    pub fn next_path(&self, now: OffsetDateTime, store: Option<StoreId>) -> Result<PathBuf, BackupFileError> {
+        let last = self.list(SUFFIX)?.pop();
+        let least = last.map_or(now, |(name, _)| name.time.saturating_add(Duration::SECOND));
+        let time = format_time(now.max(least));
+        let store = store.map(|store| format!("-{store}")).unwrap_or_default();
+        Ok(self.dir.join(format!("{PREFIX}{time}{store}{SUFFIX}")))
     }
 
-    /// Returns whether both file names are those of backups, and the first has started earlier.
+    /// Returns the path for a copy that no quorum has confirmed. It may have fewer writes than an earlier backup, so it
+    /// does not count as one of the directory's backups.
+    #[must_use]
+    pub fn stale_path(&self, now: OffsetDateTime) -> PathBuf {
+        self.dir.join(format!("stale-{}{SUFFIX}", format_time(now)))
+    }
+
+    /// Returns whether both file names are those of backups of one store, and the first has started earlier.
     #[must_use]
     pub fn is_older(name: &str, than: &str) -> bool {
-        time_of(Path::new(name)).is_some_and(|time| Some(time) < time_of(Path::new(than)))
+        let names = BackupName::parse(name, SUFFIX).zip(BackupName::parse(than, SUFFIX));
+        names.is_some_and(|(name, than)| name.store.is_some() && name.store == than.store && name.time < than.time)
     }
 
     /// Returns the path of the newest backup.
     pub fn newest(&self) -> Result<PathBuf, BackupFileError> {
-        let newest = self.list(SUFFIX)?.pop();
+        let newest = self.list(SUFFIX)?.pop().map(|(_, path)| path);
         newest.ok_or_else(|| BackupFileError::NoBackup(self.dir.clone()))
     }
 
-    /// Removes all but the newest `keep` backups, and incomplete backups that are older than the newest. Returns the
-    /// removed files.
-    pub fn prune(&self, keep: usize) -> Result<Vec<PathBuf>, BackupFileError> {
-        let mut old = self.list(SUFFIX)?;
-        let newest = old.last().cloned();
+    /// Returns the path of the newest backup, unless it may be of another store than an older one. That store may be an
+    /// empty replacement of the one that the user needs.
+    pub fn newest_of_only_store(&self) -> Result<PathBuf, BackupFileError> {
+        let mut newest = BTreeMap::new();
+        for (name, path) in self.list(SUFFIX)? {
+            newest.insert(name.store, path.file_name().unwrap_or_default().display().to_string());
+        }
+        if newest.len() > 1 {
+            let mut names = Vec::from_iter(newest.into_values());
+            names.sort();
+            return Err(BackupFileError::SeveralStores(names));
+        }
+        self.newest()
+    }
+
+    /// Returns the number of backups whose names do not have this store.
+    pub fn count_others(&self, store: StoreId) -> Result<usize, BackupFileError> {
+        let all = self.list(SUFFIX)?;
+        Ok(all.iter().filter(|(name, _)| name.store != Some(store)).count())
+    }
+
+    /// Removes all but the newest `keep` backups of `store`, and its incomplete backups that are older than the newest.
+    /// Returns the removed files.
+    pub fn prune(&self, store: StoreId, keep: usize) -> Result<Vec<PathBuf>, BackupFileError> {
+        let (mut old, mut parts) = (self.list(SUFFIX)?, self.list(PARTIAL_SUFFIX)?);
+        old.retain(|(name, _)| name.store == Some(store));
+        let newest = old.last().map(|(name, _)| name.time);
         old.truncate(old.len().saturating_sub(keep));
-        let parts = self.list(PARTIAL_SUFFIX)?.into_iter();
-        old.extend(parts.filter(|part| newest.as_ref().is_some_and(|newest| part < newest)));
-        for path in &old {
+        parts.retain(|(name, _)| name.store == Some(store) && Some(name.time) < newest);
+
+        let removed = Vec::from_iter(old.into_iter().chain(parts).map(|(_, path)| path));
+        for path in &removed {
             fs::remove_file(path).map_err(|cause| BackupFileError::Remove {
                 path: path.clone(),
                 cause,
             })?;
         }
-        Ok(old)
+        Ok(removed)
     }
 
-    /// Returns the backup files with the suffix `end`, oldest first.
-    fn list(&self, end: &str) -> Result<Vec<PathBuf>, BackupFileError> {
+    /// Returns the backup files with this suffix, oldest first.
+    fn list(&self, suffix: &str) -> Result<Vec<(BackupName, PathBuf)>, BackupFileError> {
         let failed = BackupFileError::io(&self.dir);
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.dir).map_err(failed)? {
-            let path = entry.map_err(failed)?.path();
-            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-            let stamp = name.strip_prefix(PREFIX).and_then(|name| name.strip_suffix(end));
-            if stamp.is_some_and(is_timestamp) {
-                found.push(path);
+            let entry = entry.map_err(failed)?;
+            if let Some(name) = BackupName::parse(&entry.file_name().to_string_lossy(), suffix) {
+                found.push((name, entry.path()));
             }
         }
         found.sort();
@@ -94,66 +118,106 @@ impl BackupDirectory {
     }
 }
 
-/// Parses the timestamp in a backup's file name.
-fn time_of(path: &Path) -> Option<OffsetDateTime> {
-    let stamp = path.file_name()?.to_str()?.strip_prefix(PREFIX)?;
-    let number = |from: usize, to: usize| stamp.get(from..to)?.parse::<u16>().ok();
+/// The parts of a backup's file name.
+#[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct BackupName {
+    time: OffsetDateTime,
+    /// `None` if the node has named no store.
+    store: Option<StoreId>,
+}
+
+impl BackupName {
+    fn parse(name: &str, suffix: &str) -> Option<BackupName> {
+        let stem = name.strip_prefix(PREFIX)?.strip_suffix(suffix)?;
+        let (time, rest) = stem.split_at_checked(TIMESTAMP_LEN)?;
+        let store = match rest {
+            "" => None,
+            _ => Some(StoreId::parse(rest.strip_prefix('-')?)?),
+        };
+        let time = parse_time(time)?;
+        Some(BackupName { time, store })
+    }
+}
+
+fn format_time(time: OffsetDateTime) -> String {
+    let time = time.to_utc();
+    let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
+    let (hour, minute, second) = time.as_hms();
+    format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z")
+}
+
+/// Parses exactly what [`format_time`] writes.
+fn parse_time(text: &str) -> Option<OffsetDateTime> {
+    let number = |from: usize, to: usize| text.get(from..to)?.parse::<u16>().ok();
     let small = |from: usize| u8::try_from(number(from, from + 2)?).ok();
     let month = Month::try_from(small(4)?).ok()?;
     let date = Date::from_calendar_date(number(0, 4)?.into(), month, small(6)?).ok()?;
-    Some(date.with_hms(small(9)?, small(11)?, small(13)?).ok()?.assume_utc())
-}
-
-fn is_timestamp(text: &str) -> bool {
-    text.len() == TIMESTAMP_LEN
-        && text.bytes().enumerate().all(|(at, byte)| match at {
-            8 => byte == b'T',
-            15 => byte == b'Z',
-            _ => byte.is_ascii_digit(),
-        })
+    let time = date.with_hms(small(9)?, small(11)?, small(13)?).ok()?.assume_utc();
+    (format_time(time) == text).then_some(time)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const STORE: StoreId = StoreId(0xa1);
+
     #[test]
-    fn pruning_removes_old_backups_and_keeps_other_files() {
+    fn pruning_removes_old_backups_of_one_store_and_keeps_other_files() {
         let directory = tempfile::tempdir().expect("a directory");
         let backups = BackupDirectory::open(directory.path()).expect("it is there");
         assert!(matches!(backups.newest(), Err(BackupFileError::NoBackup(_))));
         // The third backup starts in the same second as the second one, and the fourth has a wrong clock.
         let made = [1_792_000_000, 1_792_086_400, 1_792_086_400, 0].map(|seconds| {
             let now = OffsetDateTime::from_unix_timestamp(seconds).expect("a time");
-            let place = backups.next_path(now).expect("a directory");
+            let place = backups.next_path(now, Some(STORE)).expect("a directory");
             fs::write(&place, "x").expect("written");
             place
         });
+        let beside = |name: &str| directory.path().join(name);
         let names = ["14T174640Z", "15T174640Z", "15T174641Z", "15T174642Z"];
         assert_eq!(
             made,
-            names.map(|name| directory.path().join(format!("backup-202610{name}.snap")))
+            names.map(|name| beside(&format!("backup-202610{name}-00000000000000a1.snap")))
         );
-        let beside = |name: &str| directory.path().join(name);
-        let unrelated = [
+        let kept = [
             "monday.snap",
             "backup-2026.snap",
-            "backup-20261014T174640Z.snap.old",
+            "backup-20261014T174640Z-00000000000000a1.snap.old",
+            "backup-20260101T000000Z-a1.snap",
             "lost+found",
+            "stale-29990101T000000Z.snap",
+            "backup-20260101T000000Z.snap",
+            "backup-20260101T000000Z-00000000000000b2.snap",
+            "backup-20260102T000000Z-00000000000000b2.snap.part",
+            // This incomplete backup has started after the newest one.
+            "backup-29990101T000000Z-00000000000000a1.snap.part",
         ];
-        // One incomplete backup started before the newest backup, and one after it.
-        let (dead, alive) = ("backup-20260101T000000Z.snap.part", "backup-29990101T000000Z.snap.part");
-        for name in unrelated.iter().chain([&dead, &alive]) {
+        let dead = "backup-20260101T000000Z-00000000000000a1.snap.part";
+        for name in kept.iter().chain([&dead]) {
             fs::write(beside(name), "x").expect("written");
         }
         assert_eq!(backups.newest().expect("a backup"), made[3]);
         assert_eq!(
-            backups.prune(2).ok(),
+            backups.prune(STORE, 2).ok(),
             Some(vec![made[0].clone(), made[1].clone(), beside(dead)])
         );
-        assert_eq!(backups.prune(2).ok(), Some(vec![]));
-        assert!(made[2].exists() && made[3].exists() && beside(alive).exists());
-        assert!(unrelated.iter().all(|name| beside(name).exists()));
-        assert_eq!(fs::read_dir(directory.path()).expect("a directory").count(), 7);
+        assert_eq!(backups.prune(STORE, 2).ok(), Some(vec![]));
+        assert_eq!(backups.count_others(STORE).ok(), Some(2));
+        assert!(made[2].exists() && made[3].exists());
+        assert!(kept.iter().all(|name| beside(name).exists()));
+    }
+
+    #[test]
+    fn only_backups_of_one_store_are_ordered() {
+        let newer = "backup-20260102T000000Z-00000000000000a1.snap";
+        for (name, is_older) in [
+            ("backup-20260101T000000Z-00000000000000a1.snap", true),
+            ("backup-20260103T000000Z-00000000000000a1.snap", false),
+            ("backup-20260101T000000Z-00000000000000b2.snap", false),
+            ("backup-20260101T000000Z.snap", false),
+        ] {
+            assert_eq!(BackupDirectory::is_older(name, newer), is_older, "{name}");
+        }
     }
 }

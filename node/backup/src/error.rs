@@ -53,6 +53,9 @@ pub enum BackupFileError {
     /// This directory contains no backup.
     #[error("there is no backup in {}", .0.display())]
     NoBackup(PathBuf),
+    /// A directory has backups of several stores. The names are those of the newest backup of each.
+    #[error("the directory has backups of several stores, so name one file. The newest of each: {}", .0.join(", "))]
+    SeveralStores(Vec<String>),
     /// A file is not a valid Synod snapshot.
     #[error("{}: {cause}", path.display())]
     InvalidSnapshot {

@@ -29,6 +29,7 @@ pub mod recover;
 mod restore;
 mod save;
 mod steps;
+mod store_id;
 #[cfg(test)]
 mod tests;
 
@@ -42,8 +43,9 @@ pub use error::{BackupFileError, RecoverError};
 pub use export::{EtcdBackupSummary, Exporter};
 pub use file::{BackupSummary, read};
 pub use restore::restore;
-pub use save::{BackupWriter, save_encrypted_from, save_from};
+pub use save::{BackupWriter, save_from};
 pub use steps::{OmittedSettings, RestoreSteps};
+pub use store_id::{STORE_HEADER, StoreId};
 
 use std::path::Path;
 

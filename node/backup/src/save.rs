@@ -21,16 +21,7 @@ pub fn save_from<E: From<BackupFileError>>(
     path: &Path,
     fetch: impl FnOnce(&mut dyn FnMut(&[u8]) -> Result<(), E>) -> Result<(), E>,
 ) -> Result<BackupSummary, E> {
-    save_encrypted_from(path, &Recipients::default(), fetch)
-}
-
-/// Like [`save_from`]. If there are recipients, the file is encrypted, and no plaintext reaches the disk.
-pub fn save_encrypted_from<E: From<BackupFileError>>(
-    path: &Path,
-    recipients: &Recipients,
-    fetch: impl FnOnce(&mut dyn FnMut(&[u8]) -> Result<(), E>) -> Result<(), E>,
-) -> Result<BackupSummary, E> {
-    let mut writer = BackupWriter::create(path, recipients)?;
+    let mut writer = BackupWriter::create(path, &Recipients::default())?;
     fetch(&mut |bytes| Ok(writer.write(bytes)?))?;
     Ok(writer.commit()?)
 }
@@ -46,7 +37,7 @@ pub struct BackupWriter {
 }
 
 impl BackupWriter {
-    /// Starts a backup file, which is encrypted if there are recipients.
+    /// Starts a backup file, which is encrypted if there are recipients. No plaintext then reaches the disk.
     pub fn create(path: &Path, recipients: &Recipients) -> Result<BackupWriter, BackupFileError> {
         let (part, file) = PartialFile::create(path)?;
         Ok(BackupWriter {

@@ -306,6 +306,14 @@ impl ServiceBuilder {
         }
     }
 
+    fn store_id_lookup(&self, settings: &Settings) -> api::StoreIdLookup {
+        let (archivers, log) = (Arc::downgrade(&self.serving_check.archivers), settings.cluster_id());
+        Arc::new(move || {
+            let archivers = archivers.upgrade();
+            Box::pin(async move { archivers?.store_id(log).await })
+        })
+    }
+
     /// Builds the client API and the admin state of a log. `others` is given for `default`, whose routes also cover the
     /// other keyspaces.
     fn build_services(
@@ -341,6 +349,7 @@ impl ServiceBuilder {
             handles.leases.clone(),
         )
         .with_keyspace_name(&name)
+        .with_store_id(self.store_id_lookup(settings))
         .with_etcd_version(settings.etcd_version)
         .with_cluster_operations(settings.client_port_operations)
         .with_watches(handles.watches.clone())

@@ -7,8 +7,8 @@
 //! The group keeps its access in two cases that indicate a deliberate choice: the directory is accessible to its group
 //! but not to others, or it has the setgid bit, as a volume with `fsGroup` does.
 
-use std::fs::{self, File, Metadata, Permissions};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::fs::{self, DirBuilder, File, Metadata, Permissions};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use rustix::fs::Mode;
@@ -70,6 +70,12 @@ pub fn create(path: &Path) -> std::io::Result<File> {
     let file = file.open(path)?;
     remove_bits(path, &file.metadata()?, forbidden);
     Ok(file)
+}
+
+/// Creates a directory and its missing parents, with the same access as [`create`] gives to a file.
+pub fn create_directories(path: &Path) -> std::io::Result<()> {
+    let mode = 0o777 & !forbidden_bits_at(path);
+    DirBuilder::new().recursive(true).mode(mode).create(path)
 }
 
 /// Returns the permission bits that a new file at `place` must not have.

@@ -13,6 +13,7 @@ mod advertise;
 mod archive;
 mod archiver;
 mod backup;
+mod backup_files;
 mod bench;
 mod catch_up;
 mod clients;

@@ -5,7 +5,7 @@ use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::routing::{MethodRouter, get};
 use futures_util::stream::{StreamExt as _, TryStreamExt as _, iter};
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 use tokio::sync::mpsc::Receiver;
 use tokio_stream::wrappers::ReceiverStream;
@@ -33,7 +33,7 @@ struct BackupQuery {
 pub fn backup_page(api: Api, has_token: bool) -> MethodRouter {
     let answer = async move |State(api): State<Api>, Query(query): Query<BackupQuery>| {
         let unavailable = |status: Status| (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", status.message()));
-        let mut chunks = api.backup(&query).await.map_err(unavailable)?;
+        let (headers, mut chunks) = api.backup(&query).await.map_err(unavailable)?;
         // Wait for the first chunk, by which time the snapshot has been taken. The check below then sees an auth state
         // that is at least as new as the snapshot.
         let first = chunks.recv().await.transpose().map_err(unavailable)?;
@@ -41,15 +41,15 @@ pub fn backup_page(api: Api, has_token: bool) -> MethodRouter {
             return Err((StatusCode::FORBIDDEN, TOKEN_REQUIRED_MESSAGE.to_owned()));
         }
         let blobs = iter(first.map(Ok)).chain(ReceiverStream::new(chunks));
-        Ok(Body::from_stream(blobs.map_ok(|response| response.blob)))
+        Ok((headers, Body::from_stream(blobs.map_ok(|response| response.blob))))
     };
     get(answer).with_state(api)
 }
 
 impl Api {
-    async fn backup(&self, query: &BackupQuery) -> Result<Receiver<SnapshotMessage>, Status> {
+    async fn backup(&self, query: &BackupQuery) -> Result<(HeaderMap, Receiver<SnapshotMessage>), Status> {
         if !query.serializable {
-            self.read_barrier(self.inner.default_timeout).await?;
+            self.confirm_backup(self.inner.default_timeout).await?;
         }
         self.check_state_readable()?;
         if let Some(take_over) = &self.status().take_over {
@@ -57,6 +57,11 @@ impl Api {
             return Err(Status::failed_precondition(reason));
         }
         self.check_open().await?;
-        self.stream_state(true).await
+        let headers = if query.serializable {
+            HeaderMap::new()
+        } else {
+            self.backup_headers().await
+        };
+        Ok((headers, self.stream_state(true).await?))
     }
 }

@@ -8,6 +8,7 @@ use base::worker::lower_thread_priority;
 use bytes::Bytes;
 use engine::requests::TransferError;
 use futures_util::stream::{Stream, StreamExt, iter};
+use http::HeaderMap;
 use paxos::{ClusterId, TransferRejection};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::maintenance_server::Maintenance;
@@ -22,6 +23,7 @@ use storage::machine::{Alarm, AlarmChange, Revision, StoreHash};
 use storage::snapshot::SnapshotOrigin;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 use super::backup::wants_native_format;
@@ -151,15 +153,21 @@ impl Maintenance for Api {
 
     type SnapshotStream = SnapshotStream;
 
-    /// Streams a point-in-time snapshot of this member's state, followed by a checksum. The format is etcd's
-    /// or, if the request asks for it, Synod's own (see the crate `backup`).
+    /// Streams a snapshot with every write that was acknowledged before the call, followed by a checksum. The format is
+    /// etcd's or, if the request asks for it, Synod's own (see the crate `backup`).
     async fn snapshot(&self, request: Request<SnapshotRequest>) -> Result<Response<SnapshotStream>, Status> {
         let mut auth = self.stream_auth_for_root(&request);
         let native = wants_native_format(request.metadata());
         let (timeout, SnapshotRequest {}) = self.admit(request)?;
         self.check_state_readable()?;
-        self.confirm_authorized(timeout).await?;
         self.confirm_backup(timeout).await?;
+        self.confirm_authorized(timeout).await?;
+        self.check_open().await?;
+        let headers = if native {
+            self.backup_headers().await
+        } else {
+            HeaderMap::new()
+        };
         let mut receiver = self.stream_state(native).await?;
         // Wait for the first chunk, by which time the snapshot has been taken. The check below then sees permissions
         // that are at least as new as the snapshot.
@@ -167,7 +175,9 @@ impl Maintenance for Api {
         self.check_logged_in()?;
         let chunks = iter(first.map(Ok)).chain(ReceiverStream::new(receiver));
         let chunks = chunks.map(move |chunk| auth.check().and(chunk));
-        Ok(Response::new(chunks.boxed()))
+        let mut response = Response::new(chunks.boxed());
+        *response.metadata_mut() = MetadataMap::from_headers(headers);
+        Ok(response)
     }
 
     /// Transfers leadership to another member. Only the leader accepts this call. Unlike in etcd, a target of 0 selects

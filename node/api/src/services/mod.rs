@@ -7,6 +7,7 @@
 //! | [`auth`] | users, roles, logins and permission checks |
 //! | [`cluster`], [`client_url`], [`maintenance`] | members and their URLs; status, alarms and hashes |
 //! | [`backup`], [`mod@backup_page`], [`snapshot_sender`] | backups in etcd's format and in Synod's; their transfer |
+//! | [`backup_source`] | confirms that a backup is current, and names its store |
 //! | [`health`], [`health_page`] | health checks over gRPC and HTTP |
 //! | [`convert`], [`quota`], [`proposal`] | the steps of a write: conversion, quota check and proposal |
 //! | [`admission`], [`redirect`], [`open_stream`] | delays new calls; sends them to another node; closes open streams |
@@ -17,6 +18,7 @@ pub(crate) mod admission;
 pub(crate) mod auth;
 pub(crate) mod backup;
 pub(crate) mod backup_page;
+pub(crate) mod backup_source;
 pub(crate) mod client_url;
 pub(crate) mod cluster;
 pub(crate) mod convert;

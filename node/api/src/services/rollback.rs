@@ -5,8 +5,6 @@
 //! calls on each node that has applied it. The checks in this module cover calls that were admitted before the
 //! rollback, or by a lagging node.
 
-use std::time::Duration;
-
 use status::OutOfService;
 use storage::machine::Revision;
 use tonic::Status;
@@ -32,23 +30,5 @@ impl Api {
         let store = &self.inner.store;
         let is_migrated = || store.copied().is_some_and(|copied| copied.mirror.is_some());
         self.keyspace_urls.is_some() && (store.revision() == Revision::FIRST || is_migrated())
-    }
-
-    /// Runs a read barrier before the backup of a migrated keyspace. Such a backup may be used for a rollback, so it
-    /// must contain every acknowledged write. The barrier is always required, because a partitioned node cannot know
-    /// whether a rollback is in progress.
-    pub(crate) async fn confirm_backup(&self, timeout: Duration) -> Result<(), Status> {
-        if !self.may_be_rolled_back() {
-            return Ok(());
-        }
-        // Do not return UNAVAILABLE, because etcdctl would then retry for minutes.
-        self.read_barrier(timeout).await.map_err(|refusal| {
-            Status::failed_precondition(format!(
-                "synod: no quorum confirms that this member has every acknowledged write ({}): try another member. If no member has a quorum, \
-                 `synod snapshot save --keyspace NAME` saves this member's local state",
-                refusal.message()
-            ))
-        })?;
-        self.check_open().await
     }
 }

@@ -65,7 +65,8 @@ impl BucketUrl {
     }
 
     /// Returns the directory of a `file://` URL.
-    pub(super) fn local_path(&self) -> std::path::PathBuf {
+    #[must_use]
+    pub fn local_path(&self) -> std::path::PathBuf {
         format!("/{}", self.path).into()
     }
 

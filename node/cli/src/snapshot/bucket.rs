@@ -4,14 +4,16 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 use archive::{ArchiveReader, BucketUrl};
-use backup::{BackupDirectory, BackupSummary};
+use backup::{BackupDirectory, BackupFileError};
 use futures_util::StreamExt;
+use settings::permissions;
 use tempfile::TempDir;
-use time::OffsetDateTime;
 
-use super::save::FetchBackup;
+use super::PickBackup;
+use super::download::{Destination, FetchBackup, SavedBackup};
+use super::save::prune;
 use crate::bucket_flags::BucketFlags;
 use crate::output::progress_bar;
 use crate::work_directory::work_directory;
@@ -38,8 +40,8 @@ pub(super) struct LocalCopy {
 }
 
 impl LocalCopy {
-    /// Downloads the object at `url`, or else the newest backup in that directory.
-    pub(super) fn download(url: &BucketUrl, flags: &BucketFlags) -> Result<LocalCopy> {
+    /// Downloads the object at `url`, or else a backup in that directory.
+    pub(super) fn download(url: &BucketUrl, flags: &BucketFlags, pick: PickBackup) -> Result<LocalCopy> {
         if let Some((directory, name)) = url.split_object() {
             let reader = flags.open(&directory)?;
             if let Some(size) = reader.block_on(reader.bucket().size(&name))? {
@@ -47,8 +49,10 @@ impl LocalCopy {
             }
         }
         let reader = flags.open(url)?;
-        let newest = BackupDirectory::open(list_names(&reader)?.path())?.newest();
-        let newest = newest.map_err(|_| anyhow!("{url} is neither a backup nor a directory with backups"))?;
+        let newest = match pick(&BackupDirectory::open(list_names(&reader)?.path())?) {
+            Err(BackupFileError::NoBackup(_)) => bail!("{url} is neither a backup nor a directory with backups"),
+            newest => newest?,
+        };
         let name = file_name(&newest)?;
         eprintln!("{}", reader.bucket().url_of(name));
         let size = reader.block_on(reader.bucket().size(name))?;
@@ -60,7 +64,7 @@ impl LocalCopy {
         let path = dir.path().join(name);
         settings::reserve::for_directory(dir.path()).check(size)?;
         let named = || path.display().to_string();
-        let mut file = File::create(&path).with_context(named)?;
+        let mut file = permissions::create(&path).with_context(named)?;
         let (mut ranges, bar) = (Box::pin(reader.bucket().download(name, size)), progress_bar(PROGRESS));
         bar.set_length(size);
         while let Some(range) = reader.block_on(ranges.next()).transpose()? {
@@ -73,40 +77,47 @@ impl LocalCopy {
 }
 
 /// Saves a backup as the object at `url`, which must not exist.
-pub(super) fn save(url: &BucketUrl, flags: &BucketFlags, fetch: &FetchBackup<'_>) -> Result<BackupSummary> {
+pub(super) fn save(url: &BucketUrl, flags: &BucketFlags, fetch: &FetchBackup<'_>) -> Result<SavedBackup> {
     let object = url.split_object();
     let (directory, name) = object.with_context(|| format!("{url} names no object: add a name, or use --out"))?;
-    let reader = flags.open(&directory)?;
+    let reader = open_for_writing(&directory, flags)?;
     if reader.block_on(reader.bucket().size(&name))?.is_some() {
         bail!("{url} already exists: choose another name");
     }
     let dir = work_directory(None)?;
-    let file = dir.path().join(name);
-    let summary = fetch(&file)?;
-    upload(&reader, &file)?;
-    Ok(summary)
+    let mut saved = fetch(&Destination::File(dir.path().join(&name)))?;
+    upload(&reader, &saved.file)?;
+    saved.file = reader.bucket().url_of(&name).into();
+    Ok(saved)
 }
 
-/// Adds a backup to the directory at `url`, and removes the oldest ones beyond `keep`. Returns the new backup's URL.
+/// Adds a backup to the directory at `url`, and removes the oldest ones of its store beyond `keep`.
 pub(super) fn add_to(
     url: &BucketUrl,
     flags: &BucketFlags,
     keep: Option<u32>,
     fetch: &FetchBackup<'_>,
-) -> Result<(PathBuf, BackupSummary)> {
-    let reader = flags.open(url)?;
+) -> Result<SavedBackup> {
+    let reader = open_for_writing(url, flags)?;
     let (bucket, names) = (reader.bucket(), list_names(&reader)?);
     let backups = BackupDirectory::open(names.path())?;
-    let file = backups.next_path(OffsetDateTime::now_utc())?;
-    let summary = fetch(&file)?;
-    upload(&reader, &file)?;
-    let saved = bucket.url_of(file_name(&file)?);
-    eprintln!("{saved} is saved");
-    for old in backups.prune(keep.map_or(usize::MAX, |keep| keep as usize))? {
+    let mut saved = fetch(&Destination::Directory(backups.clone()))?;
+    upload(&reader, &saved.file)?;
+    saved.file = bucket.url_of(file_name(&saved.file)?).into();
+    eprintln!("{} is saved", saved.file.display());
+    for old in prune(&backups, saved.origin, keep)? {
         reader.block_on(bucket.delete(file_name(&old)?))?;
         eprintln!("{} is removed", bucket.url_of(file_name(&old)?));
     }
-    Ok((saved.into(), summary))
+    Ok(saved)
+}
+
+/// Opens a directory of backups. The library creates the files of a `file://` URL as the umask allows.
+fn open_for_writing(url: &BucketUrl, flags: &BucketFlags) -> Result<ArchiveReader> {
+    if url.is_local() {
+        permissions::restrict_new_files(&url.local_path().join("backup"));
+    }
+    flags.open(url)
 }
 
 /// Creates a directory with an empty file for each `.snap` object, so that [`BackupDirectory`] can choose among them.

@@ -28,7 +28,7 @@ pub(super) fn with_plaintext<T>(
         let file = File::open(path)?;
         let mut plaintext = decrypt(&file, identities)?;
         settings::reserve::for_directory(dir.path()).check(file.metadata()?.len())?;
-        std::io::copy(&mut plaintext, &mut File::create(&copy)?).map_err(DecryptError::from)?;
+        std::io::copy(&mut plaintext, &mut settings::permissions::create(&copy)?).map_err(DecryptError::from)?;
         Ok(())
     };
     write_copy().with_context(|| format!("cannot decrypt {}", path.display()))?;

@@ -1,17 +1,20 @@
 //! `synod snapshot`: backup and restore.
 
+mod all_keyspaces;
 mod bucket;
 mod client_port;
 mod convert;
 mod decrypted;
+mod download;
 mod keyspace;
 mod save;
+mod source;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, bail};
-use backup::{BackupDirectory, BackupSummary};
+use backup::{BackupDirectory, BackupFileError, BackupSummary};
 use clap::{Args, Subcommand};
 use settings::{Settings, SettingsLayers, permissions, restored};
 use storage::journal::Identity;
@@ -34,7 +37,7 @@ use crate::restore::RevisionBump;
 Examples:
   synod snapshot save monday.snap --endpoints 10.1.0.1:2379,10.2.0.1:2379
   synod snapshot save --out /backups --keep 14 && synod snapshot status /backups
-  synod snapshot save --all-keyspaces --require-all --out /backups --keep 14 --endpoints 127.0.0.1:7480
+  synod snapshot save --all-keyspaces --out /backups --keep 14 --endpoints 127.0.0.1:7480
   ETCDCTL_USER=backup:secret synod snapshot save monday.snap
   synod snapshot save s3://backups/monday.snap
   synod snapshot save monday.snap --recipients-file backup.pub
@@ -46,7 +49,7 @@ Examples:
   synod snapshot convert etcd.db orders.snap
   synod snapshot convert monday.snap monday.db --to etcd
 
-Without --require-all, --all-keyspaces only warns of keyspaces that are placed outside the regions of all endpoints.
+A backup has every write that was acknowledged before the command began, so `save` needs a node with a quorum.
 
 Files and directories may be s3://, gs://, az:// or file:// URLs. The backup then passes through TMPDIR, as does the plaintext of an \
 encrypted backup that is read.
@@ -67,7 +70,7 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Saves one keyspace or all of them, from the first node that responds
+    /// Saves one keyspace or all of them, from the first node that has a quorum
     Save(Box<SaveArgs>),
     /// Verifies a backup file and prints a summary
     Status(StatusArgs),
@@ -115,32 +118,55 @@ struct RestoreArgs {
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let done = match &arguments.command {
         Command::Save(args) => args.run(),
-        Command::Status(args) => resolve_backup(&args.file)
-            .and_then(|file| read_backup(&file, &args.bucket, |file| Ok(backup::inspect(file)?)))
-            .map(|facts| print_summary(&facts)),
+        Command::Status(args) => inspect(args).map(|facts| print_summary(&facts)),
         Command::Restore(args) => restore(args).map(|facts| print_summary(&facts)),
         Command::Convert(args) => args.run(),
     };
     exit_code("snapshot", done)
 }
 
-/// Calls `read` with `path`, or with a temporary copy if it is a URL or encrypted.
+/// Chooses among the backups in a directory.
+type PickBackup = fn(&BackupDirectory) -> Result<PathBuf, BackupFileError>;
+
+fn inspect(args: &StatusArgs) -> Result<BackupSummary> {
+    let file = resolve_with(&args.file, BackupDirectory::newest)?;
+    read_with(&file, &args.bucket, BackupDirectory::newest, |file| {
+        Ok(backup::inspect(file)?)
+    })
+}
+
+/// Reads the backup of a restore.
 fn read_backup<T>(path: &Path, flags: &BucketFlags, read: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
+    read_with(path, flags, BackupDirectory::newest_of_only_store, read)
+}
+
+/// Calls `read` with `path`, or with a temporary copy if it is a URL or encrypted.
+fn read_with<T>(
+    path: &Path,
+    flags: &BucketFlags,
+    pick: PickBackup,
+    read: impl FnOnce(&Path) -> Result<T>,
+) -> Result<T> {
     match bucket::parse_url(path)? {
         Some(url) => {
-            let copy = LocalCopy::download(&url, flags)?;
+            let copy = LocalCopy::download(&url, flags, pick)?;
             with_plaintext(&copy.path, &flags.identities, read).with_context(|| url.to_string())
         }
         None => with_plaintext(path, &flags.identities, read),
     }
 }
 
-/// Returns `path`, or the newest backup in it if it is a directory.
+/// Returns the file of a restore.
 fn resolve_backup(path: &Path) -> Result<PathBuf> {
+    resolve_with(path, BackupDirectory::newest_of_only_store)
+}
+
+/// Returns `path`, or a backup in it if it is a directory.
+fn resolve_with(path: &Path, pick: PickBackup) -> Result<PathBuf> {
     if !path.is_dir() {
         return Ok(path.to_owned());
     }
-    let file = BackupDirectory::open(path)?.newest()?;
+    let file = pick(&BackupDirectory::open(path)?)?;
     eprintln!("{}", file.display());
     Ok(file)
 }

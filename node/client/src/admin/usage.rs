@@ -56,7 +56,7 @@ impl AdminClient {
             reason,
         };
         let (mut line, mut report) = (Vec::new(), None);
-        download(endpoint, path, &self.credentials, self.timeout, &mut |chunk| {
+        download(endpoint, path, &self.credentials, self.timeout, |_, chunk| {
             for part in chunk.split_inclusive(|byte| *byte == b'\n') {
                 line.extend_from_slice(part);
                 if line.len() > MAX_LINE_BYTES {

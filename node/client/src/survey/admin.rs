@@ -11,7 +11,7 @@ use clap::Args;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use http::{Request, header};
+use http::{HeaderMap, Request, header};
 use settings::keyspace::DEFAULT;
 use settings::token::{self, TokenError};
 use thiserror::Error;
@@ -290,8 +290,8 @@ pub(crate) fn exchange(
     AdminRequest::new(method, endpoint, path, json, credentials, timeout)?.run()
 }
 
-/// Streams a response body of any size to `write`. `timeout` applies to each read. The caller must verify that the
-/// content is complete, because behind a proxy a truncated body may look like a complete one.
+/// Streams a response body of any size to `write`, which also gets the headers. `timeout` applies to each read. The
+/// caller must verify that the content is complete, because behind a proxy a truncated body may look complete.
 ///
 /// # Panics
 /// If called from asynchronous code.
@@ -300,7 +300,7 @@ pub fn download<E: From<RequestError>>(
     path: &str,
     credentials: &AdminCredentials,
     timeout: Duration,
-    write: &mut dyn FnMut(&[u8]) -> Result<(), E>,
+    mut write: impl FnMut(&HeaderMap, &[u8]) -> Result<(), E>,
 ) -> Result<(), E> {
     let request = AdminRequest::new("GET", endpoint, path, None, Some(credentials), timeout)?;
     let failed = |cause| RequestError::transport(&request.node, cause);
@@ -309,7 +309,7 @@ pub fn download<E: From<RequestError>>(
         match request.send().await? {
             AdminResponse::Success(mut response) => {
                 while let Some(chunk) = response.chunk().await.map_err(failed)? {
-                    write(&chunk)?;
+                    write(response.headers(), &chunk)?;
                 }
                 Ok(())
             }
@@ -560,7 +560,7 @@ mod tests {
                 "/v1/backup",
                 &AdminCredentials::default(),
                 TIMEOUT,
-                &mut |chunk| {
+                |_, chunk| {
                     size += chunk.len();
                     Ok(())
                 },

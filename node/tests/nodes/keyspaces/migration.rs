@@ -139,11 +139,7 @@ async fn assert_following(cluster: &Cluster, etcd: &EtcdProcess, port: u16) {
     let series = format!("synod_take_over_behind_revisions{{keyspace=\"orders\",source=\"{source}\"}}");
     assert!(metrics.contains(&series), "{metrics}");
     refused(cluster, "snapshot save o.snap --keyspace orders", "save the old etcd").await;
-    assert!(
-        !run_ok(cluster, &words("snapshot save --all-keyspaces --out ."))
-            .await
-            .contains("orders")
-    );
+    refused(cluster, "snapshot save --all-keyspaces --out .", "not saved: orders").await;
 
     let refusal = content(&channel(member, "orders"), 0).await.expect_err("it is closed");
     assert_eq!(refusal.code(), Code::Unavailable);

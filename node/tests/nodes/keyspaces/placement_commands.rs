@@ -122,23 +122,6 @@ async fn commands_at_a_node_outside_the_regions_work_or_name_the_next_step() {
     let change = format!("member role n2 acceptor --keyspace orders --accept-risk one-node-stops {outside}");
     refused(&cluster, &change, "with a replica").await;
 
-    std::fs::create_dir(cluster.directory.path().join("saved")).expect("a directory");
-    let save = "snapshot save --all-keyspaces --out saved";
-    let output = synod(&cluster, &words(&format!("{save} {outside}"))).await;
-    let warning = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        output.status.success() && warning.contains("orders is NOT saved"),
-        "{warning}"
-    );
-    assert!(!cluster.directory.path().join("saved/orders").exists());
-    let require_all = |dir: &str, endpoints: &str| {
-        std::fs::create_dir(cluster.directory.path().join(dir)).expect("a directory");
-        format!("snapshot save --all-keyspaces --require-all --out {dir} {endpoints}")
-    };
-    refused(&cluster, &require_all("partial", &outside), "not saved: orders").await;
-    run(&cluster, "snapshot status partial/default").await;
-    run(&cluster, &require_all("complete", &outside_first)).await;
-    run(&cluster, "snapshot status complete/orders").await;
     run(
         &cluster,
         &format!("snapshot save --keyspace orders orders.snap {outside_first}"),
@@ -160,36 +143,37 @@ async fn commands_at_a_node_outside_the_regions_work_or_name_the_next_step() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn saving_all_keyspaces_fails_only_if_a_stopped_endpoint_may_have_a_skipped_one() {
-    let mut cluster = start().await;
-    let accept = "--accept-risk one-node-stops --accept-risk one-disk";
+async fn saving_all_keyspaces_fails_for_a_skipped_one_unless_it_is_outside_the_named_region() {
+    let cluster = start().await;
     run(
         &cluster,
-        &format!("keyspace create orders --home us --regions us {accept}"),
+        "keyspace create orders --home eu --regions eu --accept-risk one-node-stops",
     )
     .await;
-    for (stopped, succeeds) in [(1, true), (2, false)] {
-        cluster.leader().await;
-        cluster.members[stopped].stop();
-        let has_noticed = |status: &status::NodeStatus| {
-            let mut members = status.members.iter().enumerate();
-            members.all(|(index, member)| member.connected == (index != stopped))
-        };
-        cluster.await_status(0, "only that node is down", has_noticed).await;
-        let dir = format!("saved-{stopped}");
-        std::fs::create_dir(cluster.directory.path().join(&dir)).expect("a directory");
-        let save = format!(
-            "snapshot save --all-keyspaces --out {dir} {}",
-            at(&cluster, &[0, stopped])
-        );
-        let output = synod(&cluster, &words(&save)).await;
-        let text = String::from_utf8_lossy(&output.stderr);
-        assert!(
-            text.contains("orders is NOT saved") && output.status.success() == succeeds,
-            "{output:?}"
-        );
-        cluster.members[stopped].start(false);
+    write_key(&cluster, "orders").await;
+    let save = |dir: &str, options: &str, nodes: &[usize]| {
+        std::fs::create_dir(cluster.directory.path().join(dir)).expect("a directory");
+        format!(
+            "snapshot save --all-keyspaces --out {dir} {}{options}",
+            at(&cluster, nodes)
+        )
+    };
+
+    refused(&cluster, &save("partial", "", &[2]), "not saved: orders").await;
+    refused(&cluster, &save("eu", " --region eu", &[2]), "not saved: orders").await;
+    refused(&cluster, &save("typo", " --region ue", &[2]), "no member is in").await;
+    run(&cluster, &save("us", " --region us", &[2])).await;
+    for dir in ["partial", "eu", "us"] {
+        run(&cluster, &format!("snapshot status {dir}/default")).await;
+        assert!(!cluster.directory.path().join(dir).join("orders").exists());
     }
+
+    run(&cluster, &save("complete", " --require-all", &[2, 0])).await;
+    assert!(
+        run(&cluster, "snapshot status complete/orders")
+            .await
+            .contains("keys        1\n")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
