@@ -181,7 +181,7 @@ continuousBackup:
 # keyspace to a file on that volume, or to a directory whose newest file is used:
 #     {default: default, orders: orders/backup-20260301T062300Z.snap}
 restore: {}
-# More flags of `synod snapshot restore`, by keyspace. Backups hold no placement, so give it here:
+# More flags of `synod snapshot restore`, by keyspace, such as those that the command asks for:
 #     {orders: [--regions=eu-west-1, --backup=none], users: [--all-nodes]}
 restoreFlags: {}
 # For encrypted backups: the name of a Secret whose key `identity` has the private keys. Only that Job mounts it.

@@ -38,7 +38,8 @@ def golden(topology, region):
 
 def restore_pod(index: int, image: str) -> dict:
     """The pod that restores a backup for the pod with this index, as in docs/reference/behaviour/restore.md."""
-    return yaml.safe_load((DEPLOY / "restore" / "pod.yaml").read_text().replace("INDEX", str(index)).replace("IMAGE", image))
+    text = (DEPLOY / "restore" / "pod.yaml").read_text().replace("RESTORE_TIME", "2025-01-01T00:00:00Z")
+    return yaml.safe_load(text.replace("INDEX", str(index)).replace("IMAGE", image))
 
 
 @dataclass

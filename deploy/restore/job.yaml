@@ -38,9 +38,6 @@ spec:
             - restore
             - /backups/BACKUP
             - --keyspace=KEYSPACE
-            # Makes watchers get an error and read again, instead of missing changes.
-            - --bump-revision=1000000000
-            - --mark-compacted
             - --token-file=/etc/synod/operators/token
             - --endpoint=synod-0.synod-peers.$(NAMESPACE).svc:7480
             - --endpoint=synod-1.synod-peers.$(NAMESPACE).svc:7480

@@ -1,5 +1,5 @@
 # Restores a backup onto the empty volume of one pod, while the StatefulSet is scaled to zero. The commands in
-# docs/reference/behaviour/restore.md fill in the pod's INDEX and the StatefulSet's IMAGE.
+# docs/reference/behaviour/restore.md fill in the pod's INDEX, the StatefulSet's IMAGE and the RESTORE_TIME.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -41,9 +41,8 @@ spec:
         - restore
         - /restore/backup.snap
         - --settings=/etc/synod/settings/synod.toml
-        # Makes watchers get an error and read again, instead of missing changes.
-        - --bump-revision=1000000000
-        - --mark-compacted
+        # Sets the new revision, so all pods need the same value.
+        - --restore-time=RESTORE_TIME
         - --node=$(REGION)-INDEX
       env:
         - name: REGION

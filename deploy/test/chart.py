@@ -112,10 +112,10 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         f"{RESTORE} containers 0 args 2": "/backups/orders/a.snap",
     }),
     (BACKUP | {"restore": {"a": "a", "b": "b"}, "restoreFlags": {"b": ["--regions=eu,us", "--backup=none"]}}, [], {
-        f"{RESTORE} initContainers 0 args 10": None, f"{RESTORE} containers 0 args 10": "--regions=eu,us",
+        f"{RESTORE} initContainers 0 args 8": None, f"{RESTORE} containers 0 args 8": "--regions=eu,us",
     }),
     (BACKUP | {"restore": {"a": "a"}, "restoreIdentitySecret": "keys"}, [], {
-        f"{RESTORE} containers 0 args 10": "--identity=/etc/synod/identity/identity", f"{RESTORE} volumes 2 secret secretName": "keys",
+        f"{RESTORE} containers 0 args 8": "--identity=/etc/synod/identity/identity", f"{RESTORE} volumes 2 secret secretName": "keys",
     }),
     ({"topology": "nested-3x3/ap-northeast-1", "restore": {"default": "."}}, [], {
         f"{RESTORE} containers 0 args 2": "/backups/.", f"{NODE} env -1 name": "SYNOD_OPERATORS_TOKEN_FILE",

@@ -121,11 +121,11 @@ def check_archive(sites: Sites, layout: Layout, clients: Clients, rounds: int) -
     sites.synod("backup", "verify")
 
 
-def restore(new: Sites, clients: Clients) -> None:
-    """Names no history, so the commands must find the recovered one."""
-    endpoint = f"--bucket-endpoint={new.bucket_endpoint}"
-    new.synod("backup", "restore", "--all", "--skip=placed", f"--url={URL}", endpoint, *RISKS)
-    new.synod("backup", "restore", "placed", "--keyspace=placed", f"--url={OWN_URL}", endpoint, *RISKS)
+def restore(new: Sites, clients: Clients, history: str) -> None:
+    """Names the history, because the archive alone cannot tell which side of a recovery was kept."""
+    options = [f"--bucket-endpoint={new.bucket_endpoint}", f"--cluster={history}", *RISKS]
+    new.synod("backup", "restore", "--all", "--skip=placed", f"--url={URL}", *options)
+    new.synod("backup", "restore", "placed", "--keyspace=placed", f"--url={OWN_URL}", *options)
     for client in clients.values():
         client.sites = new
         client.check(OBSERVER)
@@ -141,8 +141,9 @@ def run_trial(arguments: argparse.Namespace) -> int:
                 client.write(OBSERVER)
                 client.check(OBSERVER)
             check_archive(sites, layout, clients, rounds)
+            history = sites.keyspace_status(OBSERVER, "default")["backup"]["history"]
         with Sites(arguments, layout.regions, layout.keyspaces, server.endpoint) as new:
-            restore(new, clients)
+            restore(new, clients, history)
     print(f"the cluster and its restored archive have all {sum(len(client.acknowledged) for client in clients.values())} writes that must be present")
     timing = f"writes resumed within {max(seconds):.1f} s of the command, with a median of {statistics.median(seconds):.1f} s"
     return 0 if report(max(seconds) <= arguments.within, timing) else 1

@@ -68,7 +68,7 @@ def write_under_faults(cluster: Nodes, writers: Writers) -> float:
 def restored_hash(checker: Nodes, cluster_id: str, sample: Sample) -> int:
     """Restores a revision into a new keyspace, and hashes it."""
     name = f"r{sample.revision}"
-    point = ["--cluster", cluster_id, "--revision", str(sample.revision)]
+    point = ["--cluster", cluster_id, "--revision", str(sample.revision), "--keep-revisions"]
     restored = json.loads(checker.synod("backup", "restore", "default", *point, "--keyspace", name, "-o", "json"))
     url, host = checker.url(0), f"{name}.{DOMAIN}"
     # The live store may have been compacted between that revision and the sample.
@@ -154,7 +154,7 @@ def large(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
         seconds, memory = measure(old.command("backup", "restore", "default", "--out", os.path.join(directory, "default.snap")))
     held = [require(seconds <= writing / 3, f"the restore to a file took {seconds:.0f} s, {seconds / writing:.2f} of that")]
     with Nodes(arguments, server, archives=False, members=arguments.members) as new:
-        seconds, more = measure(new.command("backup", "restore", "--all", "--work-dir", arguments.dir))
+        seconds, more = measure(new.command("backup", "restore", "--all", "--keep-revisions", "--work-dir", arguments.dir))
         print(f"{'':7}the restore into a cluster took {seconds:.0f} s, {seconds / writing:.2f} of that")
         restored = call(new.url(new.leader()), "maintenance/hashkv", {}, timeout=TIMEOUT_SECONDS)["hash"]
     held.append(require(max(memory, more) < 1024, f"they used {memory:.0f} MiB and {more:.0f} MiB of memory"))

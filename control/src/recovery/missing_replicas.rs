@@ -30,7 +30,7 @@ pub fn restore_advice(name: &str) -> String {
          had a replica, its disk may be newer than the backup: synod recover --unsafe --keyspace {name} --settings \
          FILE --from DATA_DIR --out FILE. Then run, with --regions if it was placed: synod keyspace delete {name} \
          --accept-risk lost-writes && synod keyspace purge {name} && synod snapshot restore FILE --keyspace {name} \
-         --home REGION --bump-revision 1000000000 --mark-compacted"
+         --home REGION"
     )
 }
 

@@ -33,8 +33,6 @@ spec:
             - restore
             - /backups/{{ get $.restore $keyspace }}
             - --keyspace={{ $keyspace }}
-            - --bump-revision=1000000000
-            - --mark-compacted
             - --token-file=/etc/synod/operators/token
             {{- if $.tls }}
             - --cacert=/etc/synod/tls/ca.crt

@@ -73,6 +73,9 @@ impl CliRunner<'_> {
             .unwrap_or_default();
         args.extend(placement.iter().map(String::as_str));
         args.extend(password.map(|_| "--root-password-file=/dev/stdin"));
+        if spec.no_auth && password.is_none() {
+            args.push("--no-auth");
+        }
         self.run(&args, &spec.accept_risks, password.unwrap_or_default()).await
     }
 

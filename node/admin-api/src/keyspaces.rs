@@ -27,6 +27,9 @@ pub enum KeyspaceRequest {
         /// Whether the keyspace rejects clients until a backup is restored into it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         for_restore: bool,
+        /// Whether the keyspace may accept clients without a login, although `default` requires one.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        no_auth: bool,
         /// The placement; `None` puts the keyspace on all nodes.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         placement: Option<InitialPlacement>,

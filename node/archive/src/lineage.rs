@@ -1,14 +1,14 @@
 //! H15: which history the cluster has continued after a recovery with possible loss.
 //!
 //! A recovery records that its history replaces the earlier ones. That does not prove that it has won: an administrator
-//! may abandon it, and keep the original side. Nor does a later end prove that the original side has won, because a
-//! lost side archives until it is fenced. The bucket looks the same in both cases, so only a running cluster can tell.
+//! may abandon it, and keep the original side. Nor does a later end prove anything, because a lost or an abandoned side
+//! archives until it is stopped. The bucket looks the same in all these cases, so only a running cluster can tell.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use crate::{BucketError, History, Timestamp};
+use crate::{BucketError, History};
 
 /// What has become of a cluster ID that a recovery has begun or replaced.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize)]
@@ -65,8 +65,7 @@ impl Lineage {
         self.replacements.iter().map(|(_, old)| *old).collect()
     }
 
-    /// Returns the state of each cluster ID that a recovery has begun or replaced. `histories` must have all keyspaces,
-    /// because an idle one does not show how long its cluster has run.
+    /// Returns the state of each cluster ID that a recovery has begun or replaced.
     pub async fn resolve(
         histories: &[History],
         running: Option<RunningCluster>,
@@ -83,8 +82,8 @@ impl Lineage {
                 Some(running) if running.is_confirmed || !replaced.contains(&running.cluster_id) => {
                     Some(running.cluster_id)
                 }
-                Some(_) => None,
-                None => find_last_recovery(histories, &related, &replaced).await?,
+                None if assumes_last_recovery() => related.difference(&replaced).next().copied(),
+                _ => None,
             };
             states.extend(related.into_iter().map(|id| (id, lineage.state_of(id, continued))));
         }
@@ -113,46 +112,14 @@ impl Lineage {
     }
 }
 
-/// Returns the one of the `related` IDs that is not `replaced`, unless there are several, or another one ends later.
-/// The side that is kept after an abandoned recovery always does, because it archives its new members or disks.
-async fn find_last_recovery(
-    histories: &[History],
-    related: &BTreeSet<u64>,
-    replaced: &BTreeSet<u64>,
-) -> Result<Option<u64>, BucketError> {
-    let [last] = Vec::from_iter(related - replaced)[..] else {
-        return Ok(None);
-    };
-
-    let end = read_end(histories, last).await?;
-    for &other in related.intersection(replaced) {
-        if read_end(histories, other).await? > end && !ignores_later_end() {
-            return Ok(None);
-        }
-    }
-    Ok(Some(last))
-}
-
-/// Returns the newest time in any keyspace of a cluster, whether or not that point can be restored.
-async fn read_end(histories: &[History], cluster_id: u64) -> Result<Option<Timestamp>, BucketError> {
-    let mut end = None;
-    for history in histories.iter().filter(|history| history.id().cluster_id == cluster_id) {
-        let timeline = history.recent_timeline().await?;
-        let bases = timeline.bases.iter().map(|base| base.name);
-        let marks = timeline.segments.iter().filter_map(|segment| segment.name.point);
-        end = end.max(bases.chain(marks).map(|point| point.time).max());
-    }
-    Ok(end)
-}
-
-/// The mutant of this rule: the last recovery counts as continued, even if a history that it has replaced ends later.
+/// The mutant of this rule: the last recovery counts as continued, although no running cluster says so.
 #[cfg(test)]
-fn ignores_later_end() -> bool {
+fn assumes_last_recovery() -> bool {
     tests::IS_MUTATED.get()
 }
 
 #[cfg(not(test))]
-const fn ignores_later_end() -> bool {
+const fn assumes_last_recovery() -> bool {
     false
 }
 
@@ -165,7 +132,7 @@ mod tests {
 
     use super::LineageState::{Abandoned, Continued, Replaced, Undecided};
     use super::*;
-    use crate::{Bucket, BucketOptions, HistoryId, Point};
+    use crate::{Bucket, BucketOptions, HistoryId, Point, Timestamp};
 
     thread_local! {
         pub(super) static IS_MUTATED: Cell<bool> = const { Cell::new(false) };
@@ -211,10 +178,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_recovery_that_ends_last_is_continued_and_other_clusters_have_no_state() {
+    async fn a_running_recovery_is_continued_and_other_clusters_have_no_state() {
         let archived = [ORIGINAL, RECOVERED, (3, 0, 40, &[1, 2]), (4, 0, 50, &[])];
-        for running in [None, Some((3, false)), Some((4, true))] {
-            assert_eq!(resolve(&archived, running).await, [Replaced, Replaced, Continued]);
+        assert_eq!(
+            resolve(&archived, Some((3, false))).await,
+            [Replaced, Replaced, Continued]
+        );
+    }
+
+    #[tokio::test]
+    async fn a_recovery_that_ends_last_may_be_abandoned() {
+        for running in [None, Some((4, true))] {
+            assert_eq!(resolve(&[ORIGINAL, RECOVERED], running).await, [Undecided; 2]);
         }
     }
 
@@ -231,9 +206,9 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "left: [Replaced, Continued]")]
-    fn an_ignored_later_end_is_detected() {
+    fn an_assumed_recovery_is_detected() {
         IS_MUTATED.set(true);
-        only_the_running_cluster_decides_if_the_original_side_ends_last();
+        a_recovery_that_ends_last_may_be_abandoned();
     }
 
     #[tokio::test]

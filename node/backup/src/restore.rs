@@ -7,7 +7,7 @@ use paxos::{ClusterId, Slot};
 use quorum::Epoch;
 use settings::{Settings, restored};
 use storage::journal::Identity;
-use storage::machine::{BootstrapOptions, KeyspacePolicy};
+use storage::machine::BootstrapOptions;
 use storage::snapshot::{RocksSink, RocksSinkOptions, SnapshotStager, SnapshotVerifier};
 use storage::tables::{StateSettings, TablesError};
 use storage::{DirectoryStatus, Store};
@@ -16,6 +16,7 @@ use super::BackupFileError;
 use super::backup_file::BackupFile;
 use super::file::BackupSummary;
 use super::seal;
+use super::steps::OmittedSettings;
 
 /// The highest revision after a restore. Higher revisions are reserved for later writes.
 const MAX_RESTORED_REVISION: i64 = i64::MAX / 2;
@@ -28,55 +29,48 @@ const MAX_RESTORED_REVISION: i64 = i64::MAX / 2;
 /// from those two, and `identity` builds the node's identity from that epoch. Nodes that were restored differently
 /// therefore reject each other.
 ///
-/// The backup of a keyspace with its own client CA is rejected, unless `shared_ca` is set.
+/// `decide` sees the verified file before anything is written. It returns the `bump`, or rejects the restore.
 ///
 /// The cluster must be a new one, because nodes of the old one may still run and have newer data than the file.
 ///
 /// A failed restore never leaves behind a directory on which a node could start, unless the directory was already
 /// usable before.
-pub fn restore(
+pub fn restore<E: From<BackupFileError>>(
     file: &Path,
     settings: &Settings,
-    bump: u64,
-    shared_ca: bool,
+    decide: impl FnOnce(&BackupSummary, &OmittedSettings) -> Result<u64, E>,
     identity: impl Fn(Epoch) -> Identity,
-) -> Result<BackupSummary, BackupFileError> {
+) -> Result<BackupSummary, E> {
     let dir = &settings.data_dir;
     let store_error = |cause| BackupFileError::CreateStore {
         dir: dir.clone(),
         cause: Box::new(cause),
     };
     if Store::try_directory_status(dir).map_err(store_error)? == DirectoryStatus::Something {
-        return Err(BackupFileError::DirectoryNotEmpty(dir.clone()));
+        return Err(BackupFileError::DirectoryNotEmpty(dir.clone()).into());
     }
     // The whole file is checked before anything is written.
     let reserve = DiskReserve::new(dir, settings.reserve_bytes);
     let saved = BackupFile::open_with(file, &reserve)?;
     let mut size = CompressedSizeEstimator::default();
-    let (mut verifier, mut policy) = (SnapshotVerifier::new(), KeyspacePolicy::default());
+    let (mut verifier, mut omitted) = (SnapshotVerifier::new(), OmittedSettings::default());
     let facts = saved.read(&mut |chunk| {
         size.add(chunk);
-        verifier.take(chunk, &mut |key, value| {
-            policy = KeyspacePolicy::from_row(key, value)?.unwrap_or(policy);
-            Ok(())
-        })?;
+        verifier.take(chunk, &mut |key, value| omitted.add_row(key, value))?;
         Ok(())
     })?;
-    if policy.client_ca.is_required() && !shared_ca {
-        return Err(BackupFileError::OwnClientCa);
+    if facts.cluster == settings.cluster {
+        return Err(BackupFileError::SameClusterName(facts.cluster).into());
     }
-    let bump = check_bump(facts.revision, bump)?;
+    let bump = check_bump(facts.revision, decide(&facts, &omitted)?)?;
     // Builds up to 0.4.0 compact a raised state at another revision, so their nodes must get a different epoch.
     let variant = if bump > 0 { " watchable" } else { "" };
     let began = format!("{} {bump}{variant}", facts.checksum);
     let epoch = restored::epoch(crc32c::crc32c(began.as_bytes()));
     let identity = identity(epoch);
-    if facts.cluster == identity.cluster {
-        return Err(BackupFileError::SameClusterName(facts.cluster));
-    }
     let (stored, quota) = (size.compressed(), settings.quota_bytes);
     if (1..stored).contains(&quota) {
-        return Err(BackupFileError::QuotaTooSmall { stored, quota });
+        return Err(BackupFileError::QuotaTooSmall { stored, quota }.into());
     }
     reserve.check(stored).map_err(BackupFileError::RestoreDiskFull)?;
     // The state is staged inside the data directory, because that directory may be a mount point. A node refuses to

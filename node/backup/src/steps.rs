@@ -7,10 +7,10 @@ use std::path::Path;
 use base::space::CompressedSizeEstimator;
 use quorum::NodeId;
 use ring::digest::{SHA256, digest};
-use storage::machine::auth::{Role, User};
+use storage::machine::auth::{ROOT, Role, User};
 use storage::machine::{
-    AccessRecords, ApplyProgress, CompactionFilter, CopiedVersion, CopyStep, CopyTotals, KeyspacePolicy, Keyspaces,
-    StateRow,
+    AccessRecords, ApplyProgress, CompactionFilter, CopiedVersion, CopyProgress, CopyStep, CopyTotals, KeyspacePolicy,
+    Keyspaces, PlacementRule, StateRow,
 };
 use storage::snapshot::{CHUNK_BYTES, SnapshotError, SnapshotVerifier};
 use storage::tables::TablesError;
@@ -20,6 +20,7 @@ use super::backup_file::BackupFile;
 use super::convert::bumped_progress;
 use super::file::BackupSummary;
 use super::quote_key;
+use super::restore::check_bump;
 
 /// The size of a put in addition to its key and value, as counted for `limits.max_request_bytes`.
 const PUT_OVERHEAD_BYTES: usize = 16;
@@ -30,7 +31,7 @@ const ITEM_OVERHEAD_BYTES: usize = 64;
 pub struct RestoreSteps {
     saved: BackupFile,
     facts: BackupSummary,
-    /// An ID that is derived from the file's content and the revision bump.
+    /// An ID that is derived from the file's content, the revision bump, and whether a login is added.
     pub source: u64,
     /// The numbers of versions, leases, users and roles in all steps combined.
     pub inventory: CopyTotals,
@@ -45,6 +46,10 @@ pub struct RestoreSteps {
     chunks: Vec<[u8; 4]>,
     /// Approximate size of a step.
     step_bytes: usize,
+    /// Whether the file has the user `root`.
+    has_root: bool,
+    /// The user `root` that is added to the file's users, or replaces one of them.
+    added_root: Option<User>,
 }
 
 /// The settings in a backup that belong to the saved cluster.
@@ -52,8 +57,8 @@ pub struct RestoreSteps {
 pub struct OmittedSettings {
     /// The nodes whose certificates were revoked.
     pub revoked_nodes: Vec<NodeId>,
-    /// The regions to which the keyspace was restricted; none if it was on all nodes.
-    pub regions: Vec<String>,
+    /// The regions and the backup choice, if the keyspace was placed.
+    pub placement: Option<PlacementRule>,
     /// The maximum number of writes per second.
     pub write_limit: Option<u32>,
     /// Whether local reads were enabled.
@@ -63,18 +68,17 @@ pub struct OmittedSettings {
 }
 
 impl OmittedSettings {
-    fn add_row(&mut self, key: &[u8], value: &[u8]) {
+    pub(super) fn add_row(&mut self, key: &[u8], value: &[u8]) -> Result<(), TablesError> {
+        self.policy = KeyspacePolicy::from_row(key, value)?.unwrap_or(self.policy);
         if let Some(records) = AccessRecords::from_row(key, value) {
             self.revoked_nodes.extend(records.revoked_nodes.into_keys());
         }
         if let Some((keyspaces, placement)) = Keyspaces::from_row(key, value) {
-            self.regions = placement
-                .iter()
-                .flat_map(|placed| placed.rule.regions.clone())
-                .collect();
+            self.placement = placement.map(|placed| placed.rule.clone());
             self.write_limit = keyspaces.write_limit.map(u32::from);
             self.local_reads = keyspaces.reads.write_within().is_some();
         }
+        Ok(())
     }
 }
 
@@ -96,10 +100,12 @@ impl RestoreSteps {
         let mut size = CompressedSizeEstimator::default();
         let (mut inventory, mut chunks) = (CopyTotals::default(), Vec::new());
         let (mut leases, mut last_key) = (BTreeSet::from([0]), Default::default());
+        let mut has_root = false;
         let (facts, progress, omitted) = read(&saved, bump, &mut |checksum, items, progress| {
             chunks.push(checksum);
             for item in items {
                 item.check_size(largest, file)?;
+                has_root |= matches!(&item, StepItem::User(name, _) if name == ROOT);
                 match item {
                     StepItem::User(..) | StepItem::Role(..) => inventory.accounts += 1,
                     StepItem::Auth(enabled, revision) => {
@@ -123,10 +129,9 @@ impl RestoreSteps {
             }
             Ok(())
         })?;
-        let name = digest(&SHA256, format!("{} {bump}", facts.checksum).as_bytes());
         Ok(RestoreSteps {
             saved,
-            source: u64::from_le_bytes(*name.as_ref().first_chunk().expect("a SHA-256 has 32 bytes")),
+            source: derive_source(&facts, bump, false),
             facts,
             inventory,
             raw_bytes: size.raw(),
@@ -135,7 +140,51 @@ impl RestoreSteps {
             progress,
             chunks,
             step_bytes: largest.min(CHUNK_BYTES),
+            has_root,
+            added_root: None,
         })
+    }
+
+    /// Replaces the bump without reading the file again.
+    ///
+    /// # Panics
+    /// Panics if only one of the two bumps is 0, because the steps then have other versions.
+    pub fn set_bump(&mut self, bump: u64) -> Result<(), BackupFileError> {
+        assert_eq!(bump > 0, self.bump() > 0, "{bump} replaces the bump {}", self.bump());
+        if bump > 0 {
+            let revision = self.facts.revision + check_bump(self.facts.revision, bump)?;
+            (self.progress.revision.0, self.progress.compacted) = (revision, revision - 1);
+            self.source = derive_source(&self.facts, bump, self.added_root.is_some());
+        }
+        Ok(())
+    }
+
+    /// Returns the bump of `import` if that has begun with the same file and login, and with a bump above 0.
+    #[must_use]
+    pub fn find_bump(&self, import: &CopyProgress) -> Option<u64> {
+        let bump = u64::try_from(import.revision - self.facts.revision).ok()?;
+        let source = derive_source(&self.facts, bump, self.added_root.is_some());
+        (bump > 0 && source == import.source).then_some(bump)
+    }
+
+    /// Enables authentication, and gives the user `root` this password. Does nothing if the file has it enabled.
+    pub fn require_login(&mut self, password_hash: &str) {
+        if self.inventory.auth_enabled {
+            return;
+        }
+        self.inventory.auth_enabled = true;
+        self.inventory.accounts += u64::from(!self.has_root);
+        self.added_root = Some(User {
+            password: password_hash.to_owned(),
+            since: 0,
+            roles: [ROOT.to_owned()].into(),
+        });
+        // A command without the password must not finish this restore.
+        self.source = derive_source(&self.facts, self.bump(), true);
+    }
+
+    fn bump(&self) -> u64 {
+        (self.progress.revision.0 - self.facts.revision).unsigned_abs()
     }
 
     /// Returns the summary of the file.
@@ -159,17 +208,28 @@ impl RestoreSteps {
         take: &mut dyn FnMut(CopyStep) -> Result<(), E>,
     ) -> Result<(), E> {
         let (mut chunks, mut filling) = (self.chunks.iter(), StepBuilder::default());
-        let bump = (self.progress.revision.0 - self.facts.revision).unsigned_abs();
-        read(&self.saved, bump, &mut |checksum, items, _| {
+        read(&self.saved, self.bump(), &mut |checksum, items, _| {
             if chunks.next() != Some(&checksum) {
                 return Err(E::from(BackupFileError::ChangedWhileReading(
                     self.saved.path().to_owned(),
                 )));
             }
-            let mut full = items.into_iter().filter_map(|item| filling.push(item, self.step_bytes));
+            // A concurrent run must not bring back the password of the file.
+            let is_replaced =
+                |item: &StepItem| self.added_root.is_some() && matches!(item, StepItem::User(name, _) if name == ROOT);
+            let kept = items.into_iter().filter(|item| !is_replaced(item));
+            let mut full = kept.filter_map(|item| filling.push(item, self.step_bytes));
             full.try_for_each(&mut *take)
         })?;
-        let mut last = filling.step.into_iter().chain([CopyStep::Open(self.inventory)]);
+        let login = self.added_root.clone().map(|root| CopyStep::Users {
+            users: vec![(ROOT.to_owned(), root)],
+            roles: Vec::new(),
+        });
+        let mut last = filling
+            .step
+            .into_iter()
+            .chain(login)
+            .chain([CopyStep::Open(self.inventory)]);
         last.try_for_each(take)
     }
 
@@ -182,6 +242,12 @@ impl RestoreSteps {
             ..self.facts
         }
     }
+}
+
+fn derive_source(facts: &BackupSummary, bump: u64, adds_login: bool) -> u64 {
+    let variant = if adds_login { " login" } else { "" };
+    let name = digest(&SHA256, format!("{} {bump}{variant}", facts.checksum).as_bytes());
+    u64::from_le_bytes(*name.as_ref().first_chunk().expect("a SHA-256 has 32 bytes"))
 }
 
 /// A callback that receives the checksum and the items of each chunk, and the progress of the restored store.
@@ -201,8 +267,7 @@ fn read<E: From<BackupFileError>>(
     let facts = saved.read(&mut |chunk| {
         let mut items = Vec::new();
         verifier.take(chunk, &mut |key, value| {
-            omitted.add_row(key, value);
-            omitted.policy = KeyspacePolicy::from_row(key, value)?.unwrap_or(omitted.policy);
+            omitted.add_row(key, value)?;
             if !leftovers.drops(key, value) {
                 items.extend(StateRow::read(key, value)?.and_then(StepItem::of));
             }

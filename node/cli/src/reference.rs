@@ -27,7 +27,11 @@ const COMMON_OPTIONS: [(&str, &str, &str); 18] = [
     ("Bucket", "backup list", "bucket-endpoint bucket-region"),
     ("Decryption", "backup list", "identity"),
     ("Restore point", "backup restore", "at revision slot latest"),
-    ("Revision bump", "backup restore", "bump-revision mark-compacted"),
+    (
+        "Revision bump",
+        "backup restore",
+        "keep-revisions bump-revision mark-compacted",
+    ),
     (
         "Load",
         "bench put",

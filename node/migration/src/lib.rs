@@ -166,6 +166,7 @@ impl<'a> Migration<'a> {
             return self.abort(target, follower, copy_state);
         }
         if options.dry_run {
+            target.check_login(look.has_authentication())?;
             let findings = self.check(etcd, look, copy_state);
             return Ok(self.dry_run(target, etcd, copy_state, findings).map_err(explain)?);
         }
@@ -184,6 +185,7 @@ impl<'a> Migration<'a> {
         self.check(etcd, look, copy_state)
             .report(self.reporter)
             .map_err(explain)?;
+        target.check_login(look.has_authentication())?;
         if copy_state.is_none() {
             target.create()?;
         }

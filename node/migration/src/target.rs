@@ -12,6 +12,9 @@ pub trait TargetKeyspace {
     /// Checks that the requested placement suits the keyspace, which may exist already.
     fn check_placement(&self) -> Result<(), Self::Error>;
 
+    /// Checks that the keyspace may open with the old etcd's users, who must log in only if `requires_login`.
+    fn check_login(&self, requires_login: bool) -> Result<(), Self::Error>;
+
     /// Checks that the keyspace could be created. `validate_on_nodes` is false if a node is too old to check that.
     fn check_creation(&self, validate_on_nodes: bool) -> Result<(), Self::Error>;
 

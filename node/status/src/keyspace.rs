@@ -45,6 +45,9 @@ pub struct KeyspaceStatus {
     /// The keyspace's size limit in bytes, if any.
     #[serde(default)]
     pub size_limit: Option<u64>,
+    /// Whether authentication is enabled; older builds omit it.
+    #[serde(default)]
+    pub auth_enabled: bool,
     /// Whether the keyspace requires its own client CA.
     #[serde(default)]
     pub own_client_ca: bool,

@@ -144,7 +144,7 @@ async fn backup_saved_under_load_restores_into_another_cluster() {
     for member in &mut other.members {
         let settings = member.settings().to_str().expect("a plain path").to_owned();
         let path = file.to_str().expect("a plain path");
-        let restore = ["snapshot", "restore", path, "--settings", &settings];
+        let restore = ["snapshot", "restore", path, "--settings", &settings, "--keep-revisions"];
         let restored = run_synod(&restore);
         assert!(restored.status.success(), "{}", output_text(&restored));
         let refused = run_synod(&restore);

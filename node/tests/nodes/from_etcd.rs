@@ -44,7 +44,14 @@ async fn a_store_goes_from_etcd_to_synod_and_back_with_all_its_revisions() {
 
     let mut cluster = Cluster::prepare_as("moved", 1, "majority");
     let settings = text(cluster.members[0].settings()).to_owned();
-    let restored = run_synod(&["snapshot", "restore", text(&file), "--settings", &settings]);
+    let restored = run_synod(&[
+        "snapshot",
+        "restore",
+        text(&file),
+        "--settings",
+        &settings,
+        "--keep-revisions",
+    ]);
     assert!(restored.status.success(), "{}", output_text(&restored));
     cluster.members[0].start(false);
     cluster.leader().await;

@@ -97,7 +97,7 @@ async fn a_node_that_lost_its_state_rejects_calls_until_it_knows_its_users() {
     let mut cluster = Cluster::prepare_as("other", 3, "majority");
     for member in &cluster.members {
         let settings = format!("--settings={}", member.settings().display());
-        run_ok(&cluster, &["snapshot", "restore", &file, &settings]).await;
+        run_ok(&cluster, &["snapshot", "restore", &file, &settings, "--keep-revisions"]).await;
     }
     std::fs::remove_dir_all(cluster.members[2].data().join("state")).expect("a state");
     cluster.members[2].start(false);

@@ -4,6 +4,7 @@ mod cleanup;
 mod commands;
 mod dry_runs;
 mod full_follower;
+mod inherited_protection;
 mod late_deletion;
 mod limits;
 mod listeners;

@@ -60,7 +60,18 @@ async fn large_value_reaches_every_member_or_the_error_names_its_key() {
     let value: Vec<u8> = (0..MAX_FRAME + 1).map(|at| (at % 251) as u8).collect();
     write_backup(&cluster.directory.path().join("large.snap"), &value);
     for settings in ["n1.toml", "n2.toml", "n3.toml"] {
-        run_ok(&cluster, &["snapshot", "restore", "large.snap", "--settings", settings]).await;
+        run_ok(
+            &cluster,
+            &[
+                "snapshot",
+                "restore",
+                "large.snap",
+                "--settings",
+                settings,
+                "--keep-revisions",
+            ],
+        )
+        .await;
     }
     cluster.members.iter_mut().for_each(|member| member.start(false));
     let victim = (cluster.leader().await + 1) % 3;

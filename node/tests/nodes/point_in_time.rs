@@ -130,7 +130,9 @@ async fn a_deletion_is_undone_with_revisions_leases_and_users() {
     );
 
     let restored = node
-        .json(&format!("backup restore orders --at {time} --keyspace before"))
+        .json(&format!(
+            "backup restore orders --at {time} --keyspace before --keep-revisions"
+        ))
         .await;
     assert_eq!((&restored["revision"], &restored["keys"]), (&json!(3), &json!(1)));
     assert_eq!(as_root(node.before, "get order/1"), "order/1\npaid");
@@ -142,7 +144,7 @@ async fn a_deletion_is_undone_with_revisions_leases_and_users() {
     );
     let again = node
         .json(&format!(
-            "backup restore orders --slot {} --keyspace before",
+            "backup restore orders --slot {} --keyspace before --keep-revisions",
             restored["slot"]
         ))
         .await;
@@ -196,7 +198,7 @@ async fn a_time_after_the_archive_includes_a_change_of_users_that_awaits_its_upl
     let is_later = async || read_uptime().await.filter(|uptime| *uptime > changed + 1);
     node.cluster.until("the change has its time", is_later).await;
     let restore = format!(
-        "backup restore orders --at {} --keyspace before -o json",
+        "backup restore orders --at {} --keyspace before --keep-revisions -o json",
         Timestamp::now()
     );
     run_until(&node.cluster, &words(&restore), r#""revision": 2"#).await;

@@ -46,7 +46,14 @@ async fn restore_cluster(file: &Path) -> (Cluster, BTreeMap<String, String>) {
     let mut other = Cluster::prepare_as("other", 3, "majority");
     for member in &mut other.members {
         let settings = member.settings().to_owned();
-        let done = run_synod(&["snapshot", "restore", text(file), "--settings", text(&settings)]);
+        let done = run_synod(&[
+            "snapshot",
+            "restore",
+            text(file),
+            "--settings",
+            text(&settings),
+            "--keep-revisions",
+        ]);
         assert!(done.status.success(), "{}", output_text(&done));
         member.start(false);
     }

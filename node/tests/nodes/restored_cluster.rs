@@ -18,6 +18,7 @@ use crate::support::{Cluster, Member, put, run_synod};
 use crate::watches::script::Watcher;
 
 const BUMP: &[&str] = &["--bump-revision", "1000", "--mark-compacted"];
+const KEEP: &[&str] = &["--keep-revisions"];
 
 /// Puts a key and returns the revision of the write.
 async fn write(member: &Member, value: &str) -> i64 {
@@ -101,13 +102,46 @@ async fn revision_bump_cancels_watches_from_lost_revisions() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_restore_of_one_backup_continues_above_the_earlier_ones() {
+    let old = Cluster::start(1, "majority").await;
+    write(&old.members[0], "saved").await;
+    let file = save(&old);
+    let mut seen = write(&old.members[0], "lost").await;
+    for count in [1, 3, 1] {
+        let mut new = Cluster::prepare_as("other", count, "majority");
+        let time = format!("--restore-time={}", archive::Timestamp::now());
+        let flags = if count > 1 {
+            let asked = try_restore(&new.members[0], &file, &[]);
+            assert!(!asked.status.success() && output_text(&asked).contains("--restore-time"));
+            let future = try_restore(&new.members[0], &file, &["--restore-time=2200-01-01T00:00Z"]);
+            assert!(!future.status.success() && output_text(&future).contains("in the future"));
+            vec![time.as_str()]
+        } else {
+            Vec::new()
+        };
+        for member in &mut new.members {
+            restore(member, &file, &flags);
+            member.start(false);
+        }
+        let leader = &new.members[new.leader().await];
+        assert_eq!(new.await_agreement().await[0].1, b"saved");
+        let mut watcher = Watcher::open(&leader.endpoint(), false).await;
+        watcher.watch_from("a", "", seen + 1).await;
+        assert!(watcher.next().await.expect("it begins").created);
+        let ended = watcher.next().await.expect("the stream goes on");
+        assert!(ended.canceled && ended.compact_revision > seen, "{ended:?}");
+        seen = write(leader, "lost").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_that_were_restored_differently_never_serve_together() {
     let old = Cluster::start(1, "majority").await;
     write(&old.members[0], "1").await;
     let file = save(&old);
     let mut new = Cluster::prepare_as("other", 3, "majority");
     for member in &mut new.members {
-        restore(member, &file, if member.node < 3 { BUMP } else { &[] });
+        restore(member, &file, if member.node < 3 { BUMP } else { KEEP });
         member.start(false);
     }
     new.leader_among(&[0, 1]).await;
@@ -236,7 +270,7 @@ async fn the_revision_of_an_empty_backup_is_raised_on_every_member() {
     assert_eq!(new.await_agreement().await, [(b"a".to_vec(), b"1".to_vec(), 1002)]);
 
     let mut converted = Cluster::prepare_as("third", 1, "majority");
-    restore(&converted.members[0], &raised, &[]);
+    restore(&converted.members[0], &raised, KEEP);
     converted.members[0].start(false);
     assert_watches_begin_at(&converted, 1001).await;
 }

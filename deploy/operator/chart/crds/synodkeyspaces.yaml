@@ -98,6 +98,9 @@ spec:
                   items:
                     type: string
                     enum: [behind, one-disk, one-zone, one-region, one-node-stops, one-zone-stops, one-region-stops]
+                noAuth:
+                  description: Allows a new keyspace without secret, and so without a login, although the keyspace default requires one.
+                  type: boolean
                 secret:
                   description: >-
                     Enables authentication in the keyspace, and writes a Secret with the keys endpoint, username, password and,

@@ -19,7 +19,7 @@ use super::restore::{RestoreArgs, rebuild, rebuild_allowing_idle, restored_json}
 use super::revisions::RestorePoint;
 use crate::keyspace::PlacementChoice;
 use crate::output::{print_step, print_step_with};
-use crate::restore::{RestorePolicy, check_restore, fetch_tombstone, placement_of, send_restore};
+use crate::restore::{RestorePolicy, check_space, fetch_tombstone, placement_of, read_steps, send_restore};
 use crate::work_directory::work_directory;
 
 /// A keyspace whose state is in a file.
@@ -57,6 +57,7 @@ pub(super) fn restore(args: &RestoreArgs, live: &LiveCluster<'_>, reader: &Archi
         write_files(args, live, reader, &histories, dir, &mut omissions)?;
         return omissions.into_result();
     }
+    let (bump, access) = (args.bump.stated()?, args.access.load()?);
     let dir = work_directory(args.work_dir.as_deref())?;
     if !args.skip.iter().any(|name| name == DEFAULT) {
         args.placement
@@ -75,31 +76,33 @@ pub(super) fn restore(args: &RestoreArgs, live: &LiveCluster<'_>, reader: &Archi
         };
         let placement = placement.with_context(|| skip_advice(name))?;
         let tombstone = fetch_tombstone(&args.admin.nodes, name)?;
-        let bump = one
-            .point(live, reader)
-            .plan_bump(name, &tombstone, args.bump.amount()?)?;
-        let steps = check_restore(&args.admin, name, &one.file, bump, placement.regions())?;
-        let state = args.placement.check_keyspace(&args.admin, &one.name, Some(&steps))?;
-        checked.push((one, state, steps, placement));
+        let mut steps = read_steps(&args.admin, name, &one.file, bump, &access)?;
+        one.point(live, reader)
+            .set_bump(&args.admin, name, &tombstone, bump, &mut steps)?;
+        check_space(&args.admin, name, &steps, placement.regions())?;
+        let state = args.placement.check_keyspace(&args.admin, name, Some(&steps))?;
+        let policy = match state {
+            DestinationState::Restored { .. } => None,
+            _ => Some(RestorePolicy::plan(&args.admin, name, &steps, &access).with_context(|| skip_advice(name))?),
+        };
+        checked.push((one, state, steps, placement, policy));
     }
     eprintln!("if this is interrupted, resume it with: {command}");
-    for (mut one, state, steps, placement) in checked.into_iter().rev() {
+    for (mut one, state, steps, placement, policy) in checked.into_iter().rev() {
         let (name, settings) = (&one.name, &one.restored.settings);
-        if let DestinationState::Restored { is_written } = state {
-            let since = if is_written {
-                "; the writes since then are kept"
-            } else {
-                ""
-            };
-            print_step("info", &format!("{name} was restored by an earlier run{since}"));
-        } else {
+        if let Some(policy) = policy {
             if name == DEFAULT {
                 args.placement.configure_default(&args.admin, settings)?;
             } else if state == DestinationState::New {
                 args.placement.create(&args.admin, name, settings, placement)?;
             }
-            let policy = RestorePolicy::plan(&args.admin, name, &steps, args.shared_ca)?;
             send_restore(&args.admin, name, &steps, &policy)?;
+        } else {
+            let since = match state {
+                DestinationState::Restored { is_written: true } => "; the writes since then are kept",
+                _ => "",
+            };
+            print_step("info", &format!("{name} was restored by an earlier run{since}"));
         }
         one.restored.summary = steps.into_summary();
         print_restored(&one, "the cluster");

@@ -1,6 +1,5 @@
 //! `synod backup drill`.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -17,7 +16,6 @@ use status::{KeyspaceStatus, Role};
 
 use super::expected::{CoverageError, ExpectedHistory};
 use super::inventory::KeyspaceSelection;
-use super::lineage::find_wrong_selection;
 use super::live::LiveCluster;
 use super::progress::ProgressDisplay;
 use crate::bucket_flags::BucketFlags;
@@ -66,19 +64,15 @@ enum Outcome {
     Skipped(String),
 }
 
-/// For each URL that was checked, why a restore would not select the running cluster's history there.
-type WrongSelections = BTreeMap<String, Option<String>>;
-
 impl DrillArgs {
     pub(super) fn run(&self) -> Result<()> {
         let region = ClusterStatus::fetch(&self.admin.nodes)?.nodes.swap_remove(0).1.region;
         let live = LiveCluster::fetch(&self.admin.nodes);
         let dir = work_directory(self.work_dir.as_deref())?;
         let (mut results, mut failed, mut has_success) = (Vec::new(), Vec::new(), false);
-        let mut selections = WrongSelections::new();
         for keyspace in live.served()?.filter(|one| self.selection.contains(&one.name)) {
             let name = keyspace.name.as_str();
-            let (result, text, state) = match self.drill(&live, keyspace, &region, dir.path(), &mut selections) {
+            let (result, text, state) = match self.drill(&live, keyspace, &region, dir.path()) {
                 Ok(Outcome::Equal(state)) => {
                     has_success = true;
                     let text = format!("revision {} has the live hash {}", state.revision, state.hash);
@@ -108,14 +102,7 @@ impl DrillArgs {
         Ok(())
     }
 
-    fn drill(
-        &self,
-        live: &LiveCluster<'_>,
-        keyspace: &KeyspaceStatus,
-        region: &str,
-        dir: &Path,
-        selections: &mut WrongSelections,
-    ) -> Result<Outcome> {
+    fn drill(&self, live: &LiveCluster<'_>, keyspace: &KeyspaceStatus, region: &str, dir: &Path) -> Result<Outcome> {
         let regions = regions_of(keyspace);
         if self.local && !allows(regions, region) {
             return Ok(Outcome::Skipped(format!("it is placed in {}", regions.join(", "))));
@@ -136,15 +123,6 @@ impl DrillArgs {
         }
         let state = self.fetch_hash(&replicas).context("cannot get the live hash")?;
         self.compare(&reader, &history, &state, dir)?;
-
-        // H15. The drill itself needs no access to the directories of other clusters.
-        let wrong = selections.entry(expected.url.clone()).or_insert_with(|| {
-            let warn = |error| eprintln!("warning: cannot check which history a restore would select: {error:#}");
-            find_wrong_selection(&reader, &expected.id).map_err(warn).ok()?
-        });
-        if let Some(reason) = wrong {
-            bail!("{reason}");
-        }
 
         let recorded = self.record_success(&replicas, expected.url);
         recorded.context("the hashes are equal, but no node has recorded that")?;

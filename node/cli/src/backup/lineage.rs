@@ -1,7 +1,7 @@
 //! H15: selects among the histories that recoveries have left in an archive, or says how to select one.
 
 use anyhow::{Result, bail};
-use archive::{ArchiveReader, History, HistoryId, Lineage, LineageState, RunningCluster};
+use archive::{ArchiveReader, History, Lineage, LineageState, RunningCluster};
 use settings::keyspace::DEFAULT;
 
 use super::node_backup::hex;
@@ -23,8 +23,8 @@ pub(super) fn retain_continued(
             selected.retain(|one| one.id().keyspace == DEFAULT);
         }
         bail!(
-            "cannot tell which side of a recovery was kept: the recovery may have been abandoned, or its lost side may \
-             have gone on archiving. Select the side that your clients have used last:{}",
+            "cannot tell which side of a recovery was kept, because no running node confirms one, and the recovery may \
+             have been abandoned. Select the side that your clients have used last:{}",
             choices(reader, selected)?
         );
     }
@@ -55,30 +55,6 @@ pub(super) fn list_kept(reader: &ArchiveReader, running: Option<RunningCluster>)
     let states = reader.block_on(Lineage::resolve(&histories, running))?;
     histories.retain(|history| states.get(&history.id().cluster_id) != Some(&LineageState::Abandoned));
     Ok(histories)
-}
-
-/// Returns why a restore that reaches no node would silently use another history than the running cluster's `id`. Only
-/// the times in the archive decide then, and those of an abandoned side may be later.
-pub(super) fn find_wrong_selection(reader: &ArchiveReader, id: &HistoryId) -> Result<Option<String>> {
-    let (states, url) = (
-        reader.block_on(Lineage::resolve(&reader.histories()?, None))?,
-        reader.bucket().url(),
-    );
-    Ok(match states.get(&id.cluster_id) {
-        None | Some(LineageState::Continued) => None,
-        Some(LineageState::Undecided) => {
-            eprintln!(
-                "warning: {url} has both sides of a recovery, so a restore that reaches no node needs --cluster {}",
-                hex(id.cluster_id)
-            );
-            None
-        }
-        Some(LineageState::Replaced | LineageState::Abandoned) => Some(format!(
-            "a restore that reaches no node would use the history of a recovery that this side has not continued, \
-             because it ends later at {url}. If that recovery was abandoned, stop its nodes, and move the directory \
-             that `synod backup list` names out of the archive, or archive to another URL"
-        )),
-    })
 }
 
 /// Returns one line for each history, with the options that select it.

@@ -8,14 +8,13 @@ use archive::{BucketUrl, HistoryId, RunningCluster};
 use client::admin::{AdminClient, calls};
 use client::survey::admin::{in_keyspace, split_keyspace};
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
-use client::survey::placement::{CLUSTER_BACKUP, NO_BACKUP};
 use settings::keyspace::DEFAULT;
 use status::{KeyspaceStatus, PlacementStatus};
 use storage::machine::{KeyspaceTombstone, PlacementBackup};
 
 use super::node_backup::NodeBackup;
 use crate::keyspace::PlacementChoice;
-use crate::restore::fetch_tombstone;
+use crate::restore::{backup_choice, fetch_tombstone};
 
 /// The running cluster, as far as it has responded.
 pub(super) struct LiveCluster<'n> {
@@ -54,6 +53,11 @@ impl<'n> LiveCluster<'n> {
             Ok(all) => Ok(all.iter().filter(|keyspace| keyspace.deleted.is_none())),
             Err(reason) => Err(anyhow!("no node lists the keyspaces and their backup URLs: {reason:#}")),
         }
+    }
+
+    /// Returns whether a keyspace has the log `id`, even a deleted one.
+    pub(super) fn has_log(&self, id: u64) -> bool {
+        self.keyspaces.iter().flatten().any(|keyspace| keyspace.id == Some(id))
     }
 
     /// Returns what the cluster remembers of deleted keyspaces with this name. Without a working cluster, which a
@@ -154,15 +158,6 @@ pub(super) fn describe_successor(url: Option<String>) -> String {
 
 fn fetch_keyspaces(nodes: &Endpoints) -> Result<Vec<KeyspaceStatus>> {
     Ok(AdminClient::anonymous(nodes).send(&calls::list_keyspaces())?)
-}
-
-/// Returns where a placement says that its keyspace is archived.
-pub(super) fn backup_choice(placement: &PlacementStatus) -> PlacementBackup {
-    match placement.backup.as_str() {
-        CLUSTER_BACKUP => PlacementBackup::Cluster,
-        NO_BACKUP => PlacementBackup::None,
-        url => PlacementBackup::Url(url.to_owned()),
-    }
 }
 
 /// Returns whether `text` is a spelling of `url`.

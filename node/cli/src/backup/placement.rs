@@ -175,6 +175,7 @@ impl RestorePlacement {
                 home: home.to_owned(),
                 configuration: configuration.proposal().clone(),
                 for_restore: true,
+                no_auth: false,
                 placement: placement.to_request(),
             })?;
             eprintln!("{}", nodes.wait_for_leader(name, None)?);

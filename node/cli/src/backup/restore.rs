@@ -25,7 +25,9 @@ use crate::backup_summary::{format_state, summary_json};
 use crate::keyspace::backup_text;
 use crate::keyspace_client::AdminTarget;
 use crate::output::print_result;
-use crate::restore::{RestorePolicy, RevisionBump, check_restore, fetch_tombstone, placement_of, send_restore};
+use crate::restore::{
+    AccessOptions, RestorePolicy, RevisionBump, check_space, fetch_tombstone, placement_of, read_steps, send_restore,
+};
 use crate::work_directory::work_directory;
 
 #[derive(Debug, Args)]
@@ -39,8 +41,8 @@ goal, limits, client CA requirement and read mode that it had at that point, as 
 its regions and its backup choice, unless options state others; with --all, those options apply only to keyspaces that \
 were placed.
 
-A purged keyspace that is restored under its own name gets its last placement, and a revision above all that it has \
-served. If a restore is interrupted, repeat it.
+The keyspace continues above all revisions that clients have seen, without its history. A purged keyspace that is \
+restored under its own name gets its last placement. If a restore is interrupted, repeat it.
 
 With --all and -o json, each step is one line of JSON.
 
@@ -48,7 +50,7 @@ Examples:
   synod backup restore orders --at '10 minutes ago' --keyspace orders-before
   synod backup restore orders --at '2026-12-26 11:15+01:00' --out orders.snap
   synod backup restore orders --revision 81422 --keyspace orders-81422 --home eu-west-1
-  synod backup restore --all --url s3://backups/synod --bucket-region eu-west-1 --bump-revision 1000000000 --mark-compacted"
+  synod backup restore --all --url s3://backups/synod --bucket-region eu-west-1"
 )]
 pub(super) struct RestoreArgs {
     /// The keyspace in the archive
@@ -69,6 +71,7 @@ pub(super) struct RestoreArgs {
     /// Writes a backup file for `synod snapshot restore` instead; needs no cluster
     #[arg(long = "out", alias = "to", value_name = "FILE", conflicts_with_all = [
         "home", "regions", "all_nodes", "backup_url", "backup", "system", "accept", "bump_revision", "mark_compacted",
+        "keep_revisions", "root_password_file", "no_auth", "own_ca", "shared_ca",
     ])]
     pub(super) to: Option<PathBuf>,
     /// Restores the result of the archived log even if it differs from the state of the node that uploaded it. Use this
@@ -84,16 +87,15 @@ pub(super) struct RestoreArgs {
     pub(super) placement: RestorePlacement,
     #[command(flatten)]
     pub(super) bump: RevisionBump,
-    /// Restores the data without the requirement of its own client CA, so that the clients of `default` can reach it
-    #[arg(long, conflicts_with = "to")]
-    pub(super) shared_ca: bool,
+    #[command(flatten)]
+    pub(super) access: AccessOptions,
     #[command(flatten)]
     pub(super) admin: AdminTarget,
 }
 
 impl RestoreArgs {
     pub(super) fn run(&self) -> Result<()> {
-        let bump = self.bump.amount()?;
+        let bump = self.bump.stated()?;
         let mut live = LiveCluster::fetch(&self.admin.nodes);
         self.add_purged_placement(&mut live)?;
         let reader = self.source.open(&live, self.name.as_deref())?;
@@ -235,11 +237,12 @@ impl RestoreArgs {
     fn restore_into(
         &self,
         name: &str,
-        bump: u64,
+        bump: Option<u64>,
         live: &LiveCluster<'_>,
         reader: &ArchiveReader,
         history: &History,
     ) -> Result<RestoredKeyspace> {
+        let access = self.access.load()?;
         self.placement.check_keyspace(&self.admin, name, None)?;
         let dir = work_directory(self.work_dir.as_deref())?;
         let file = dir.path().join("restored.snap");
@@ -251,8 +254,8 @@ impl RestoreArgs {
             adopted.and_then(|adopted| placement_of(&adopted.rule)),
             live.placement(id),
         );
-        let is_remembered = tombstone.ids.contains(&id.id);
-        let inherited = if is_remembered {
+        let is_known = tombstone.ids.contains(&id.id) || live.has_log(id.id);
+        let inherited = if is_known {
             present.or(archived)
         } else {
             archived.or(present)
@@ -266,9 +269,10 @@ impl RestoreArgs {
             history,
             revision,
         };
-        let bump = point.plan_bump(name, &tombstone, bump)?;
-        let steps = check_restore(&self.admin, name, &file, bump, placement.regions())?;
-        let policy = RestorePolicy::plan(&self.admin, name, &steps, self.shared_ca)?;
+        let mut steps = read_steps(&self.admin, name, &file, bump, &access)?;
+        point.set_bump(&self.admin, name, &tombstone, bump, &mut steps)?;
+        check_space(&self.admin, name, &steps, placement.regions())?;
+        let policy = RestorePolicy::plan(&self.admin, name, &steps, &access)?;
         let state = self.placement.check_keyspace(&self.admin, name, Some(&steps))?;
         if state == (DestinationState::Restored { is_written: true }) {
             return Err(not_empty(name).context("this restore was completed earlier, and clients have written since"));

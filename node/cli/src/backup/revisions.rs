@@ -1,13 +1,15 @@
 //! Keeps a restore from using revisions again that a tombstone or the archive shows to have been served.
 
 use anyhow::Result;
-use archive::{ArchiveReader, History, Lineage};
+use archive::{ArchiveReader, History, Lineage, Timestamp};
+use backup::RestoreSteps;
 use storage::machine::{KeyspaceTombstone, RecoveryCommand};
 
 use super::final_upload::last_archived_revision;
 use super::lineage::list_kept;
 use super::live::LiveCluster;
-use crate::restore::{protect_revisions, served_revision};
+use crate::keyspace_client::AdminTarget;
+use crate::restore::{clock_revision, protect_revisions, resume_or_choose_bump, served_revision};
 
 /// The most that one recovery adds to the revision: before its uncertain writes (R20), and after them (R17).
 const RECOVERY_JUMP: i64 = 2 * RecoveryCommand::REVISION_JUMP as i64;
@@ -21,41 +23,45 @@ pub(super) struct RestorePoint<'a> {
 }
 
 impl RestorePoint<'_> {
-    /// Returns the bump, at least the `requested` one, for a restore into the keyspace `name` with this `tombstone`.
-    pub(super) fn plan_bump(&self, name: &str, tombstone: &KeyspaceTombstone, requested: u64) -> Result<u64> {
-        let id = self.history.id();
-        let (is_own, mut bump) = (id.keyspace == name, requested);
+    /// Sets the bump of a restore into the keyspace `name` with this `tombstone`. It is at least the `stated` one.
+    pub(super) fn set_bump(
+        &self,
+        admin: &AdminTarget,
+        name: &str,
+        tombstone: &KeyspaceTombstone,
+        stated: Option<u64>,
+        steps: &mut RestoreSteps,
+    ) -> Result<()> {
+        let (id, end) = (self.history.id(), last_archived_revision(self.reader, self.history)?);
+        let is_own = id.keyspace == name;
         let mut served = served_revision(tombstone, id.id, self.revision);
         if is_own {
-            let end = last_archived_revision(self.reader, self.history)?;
             served = served.max(served_revision(tombstone, id.id, end));
             if self.live.owns(id) {
                 // An older version may have deleted the keyspace without a tombstone.
                 served = served.max(end);
             }
-            // The tombstone covers the running cluster, whose archive includes an earlier run of this restore.
-            let is_foreign = |other: &History| !self.live.owns(other.id());
-            if requested == 0 {
-                self.warn_if_above(end.max(served), self.newest_elsewhere(is_foreign));
-            } else {
-                let archived = end.max(self.newest_elsewhere(is_foreign)?);
-                bump = multiply_bump(requested, archived.saturating_sub(self.revision));
-                if bump != requested {
+        }
+        let bump = match stated {
+            None => resume_or_choose_bump(admin, name, steps, Some(end.max(self.newest_elsewhere(|_| true)?)))?,
+            Some(stated) if stated > 0 && is_own => {
+                // The tombstone covers the running cluster, whose archive includes an earlier run of this restore.
+                let archived = end.max(self.newest_elsewhere(|other| !self.live.owns(other.id()))?);
+                let bump = multiply_bump(stated, archived.saturating_sub(self.revision));
+                if bump != stated {
                     eprintln!("{name} has reached revision {archived} in the archive, so the bump is raised to {bump}");
                 }
+                bump
             }
-        }
-        Ok(protect_revisions(name, served, self.revision, bump, is_own))
+            Some(stated) => stated,
+        };
+        Ok(steps.set_bump(protect_revisions(name, served, self.revision, bump))?)
     }
 
-    /// Warns if another history has later revisions, because the restore of a file cannot know that.
+    /// Warns if another history is ahead of the clock, because the restore of a file cannot know that.
     pub(super) fn warn_of_later_history(&self) {
-        self.warn_if_above(self.revision, self.newest_elsewhere(|_| true));
-    }
-
-    fn warn_if_above(&self, limit: i64, newest: Result<i64>) {
-        match newest {
-            Ok(newest) if newest > limit => eprintln!(
+        match self.newest_elsewhere(|_| true) {
+            Ok(newest) if newest > self.revision.max(clock_revision(Timestamp::now())) => eprintln!(
                 "warning: another history of {} has reached revision {newest}. Its clients need a restore with \
                  --bump-revision {} --mark-compacted",
                 self.history.id().keyspace,

@@ -68,6 +68,7 @@ pub(super) async fn measure_regions(
             home: region.clone(),
             configuration: system.configuration.proposal().clone(),
             for_restore: false,
+            no_auth: false,
         };
         let leader = create(plan, &name, region, &request).await?;
         // Clients reach the keyspace at its dedicated port.

@@ -3,6 +3,7 @@
 use admin_api::keyspaces::KeyspaceRequest;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
+use client::admin::calls;
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::placement::{allows, describe_regions};
@@ -17,6 +18,7 @@ use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
 
 use super::goal::{GoalOptions, GoalRequest};
+use super::logins::{LOGIN_FLAGS, NewKeyspace};
 use super::placement::{PlacementChoice, PlacementOptions, backup_warning};
 use super::protection::{Protection, ProtectionOptions, describe_closed};
 use super::{reads, regions};
@@ -134,6 +136,7 @@ impl CreateArgs {
             placement: self.placement.choice(),
             everywhere: self.everywhere.then_some(&self.writes),
             protection,
+            no_auth: self.protection.no_auth,
         }
     }
 }
@@ -158,6 +161,8 @@ pub(crate) struct KeyspaceSpec<'a> {
     pub(crate) everywhere: Option<&'a WriteOptions>,
     /// If set, a new keyspace rejects clients until it has these restrictions.
     pub(crate) protection: Option<&'a Protection>,
+    /// Whether a new keyspace may accept clients without a login, although `default` requires one.
+    pub(crate) no_auth: bool,
 }
 
 impl<'a> KeyspaceSpec<'a> {
@@ -179,6 +184,7 @@ impl<'a> KeyspaceSpec<'a> {
             placement: PlacementChoice::default(),
             everywhere: None,
             protection: None,
+            no_auth: false,
         }
     }
 
@@ -201,6 +207,8 @@ impl<'a> KeyspaceSpec<'a> {
                 ),
             );
         } else {
+            let is_closed = self.for_restore || self.protection.is_some_and(Protection::restricts_access);
+            let no_auth = !is_closed && present.is_none() && self.drops_login(admin)?;
             let live = ClusterStatus::fetch_all(&nodes.admin)?;
             let home = self
                 .home
@@ -224,7 +232,8 @@ impl<'a> KeyspaceSpec<'a> {
                 name: name.to_owned(),
                 home: home.to_owned(),
                 configuration: configuration.proposal().clone(),
-                for_restore: self.for_restore || self.protection.is_some_and(Protection::restricts_access),
+                for_restore: is_closed,
+                no_auth,
             };
             // A concurrent command may have created the keyspace, possibly with other defaults.
             if !self.dry_run
@@ -263,6 +272,22 @@ impl<'a> KeyspaceSpec<'a> {
         }
         self.print("done", &leader);
         Ok(())
+    }
+
+    /// Returns whether a keyspace that is open from the start lacks the login of `default`. Fails unless that is allowed.
+    fn drops_login(&self, admin: &AdminTarget) -> Result<bool> {
+        let new = NewKeyspace {
+            name: self.name,
+            requires_login: false,
+            has_own_ca: false,
+            source: None,
+        };
+        match new.check_login(&admin.nodes().client().send(&calls::list_keyspaces())?) {
+            Err(error) if !self.no_auth => {
+                bail!("{error}. {LOGIN_FLAGS}; --own-ca admits only the clients of its own CA")
+            }
+            checked => Ok(checked.is_err()),
+        }
     }
 
     /// Prints progress. During a restore it goes to standard error, because the restore prints its own result.

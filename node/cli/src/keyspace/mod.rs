@@ -6,6 +6,7 @@ mod create;
 mod goal;
 mod limit;
 mod list;
+mod logins;
 mod place;
 mod placement;
 mod protection;
@@ -23,7 +24,9 @@ use client::admin::calls;
 use serde_json::json;
 
 pub(super) use create::KeyspaceSpec;
+pub(super) use logins::{LOGIN_FLAGS, NewKeyspace};
 pub(super) use placement::{PlacementChoice, PlacementOptions, backup_text};
+pub(super) use protection::hash_password;
 
 use settings::keyspace::check_name;
 
@@ -116,7 +119,7 @@ To recover a keyspace that has permanently lost its quorum, while `default` stil
   synod keyspace delete orders --accept-risk lost-writes
   synod recover --unsafe --keyspace orders --settings synod.toml --from /var/lib/synod/node --out orders.snap
   synod keyspace purge orders
-  synod snapshot restore orders.snap --keyspace orders --home us-east-1 --bump-revision 1000000000 --mark-compacted")]
+  synod snapshot restore orders.snap --keyspace orders --home us-east-1")]
 struct DeleteArgs {
     /// The keyspace
     name: String,

@@ -127,8 +127,8 @@ impl PlacementChoice {
 
     /// Checks that data can be restored or migrated into the keyspace `name` through the given endpoints.
     ///
-    /// Backup files do not record a placement. So once a cluster restricts any keyspace, a new one needs an explicit
-    /// choice, because a forgotten option would copy the data to all regions.
+    /// An etcd, or a backup in its format, has no placement. So once a cluster restricts any keyspace, a new one needs a
+    /// stated or inherited choice, because a forgotten option would copy the data to all regions.
     pub(crate) fn check_restore_target(&self, name: &str, nodes: &KeyspaceClient<'_>) -> Result<()> {
         if name == DEFAULT {
             if self.to_request().is_some() {

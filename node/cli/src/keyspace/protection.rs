@@ -43,6 +43,9 @@ pub(super) struct ProtectionOptions {
     /// Enables authentication from the start, with the password of the user root from this file
     #[arg(long, value_name = "FILE")]
     root_password_file: Option<PathBuf>,
+    /// Accepts clients without a login, even if `default` requires one
+    #[arg(long, conflicts_with = "root_password_file")]
+    pub(super) no_auth: bool,
     /// The maximum size of each replica's store, such as 2GiB. An existing limit is kept
     #[arg(long, value_name = "SIZE", value_parser = parse_size_limit)]
     size_limit: Option<NonZeroU64>,
@@ -65,7 +68,8 @@ impl ProtectionOptions {
     }
 }
 
-fn hash_password(file: &Path) -> Result<String> {
+/// Returns the hash of the password in `file`.
+pub(crate) fn hash_password(file: &Path) -> Result<String> {
     let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
     let password = text.trim_end_matches(['\r', '\n']);
     ensure!(

@@ -57,7 +57,7 @@ impl ValueEnum for MigrationRisk {
             ),
             MigrationRisk::NoAuthentication => (
                 "no-authentication",
-                "The copy of a lost etcd opens with authentication disabled",
+                "The copy opens with authentication disabled, although `default` or a lost etcd may require a login",
             ),
         };
         Some(PossibleValue::new(name).help(help))

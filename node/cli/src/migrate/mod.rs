@@ -5,12 +5,13 @@ mod report;
 
 use std::process::ExitCode;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
+use client::admin::calls;
 use migration::{Migration, TargetKeyspace};
 
 pub(crate) use self::arguments::Arguments;
 use self::report::ConsoleReporter;
-use crate::keyspace::KeyspaceSpec;
+use crate::keyspace::{KeyspaceSpec, NewKeyspace};
 use crate::keyspace_client::AdminTarget;
 use crate::output::exit_code;
 
@@ -30,6 +31,7 @@ fn migrate(arguments: &Arguments) -> Result<()> {
     migration.run(&RequestedKeyspace {
         spec: KeyspaceSpec {
             placement: arguments.placement.choice(),
+            no_auth: options.accepted.no_authentication,
             ..KeyspaceSpec::restore_target(&arguments.keyspace, home, system, &risks)
         },
         admin: arguments.admin_target(),
@@ -49,6 +51,21 @@ impl TargetKeyspace for RequestedKeyspace<'_> {
         self.spec
             .placement
             .check_restore_target(self.spec.name, &self.admin.nodes())
+    }
+
+    fn check_login(&self, requires_login: bool) -> Result<()> {
+        let new = NewKeyspace {
+            name: self.spec.name,
+            requires_login,
+            has_own_ca: false,
+            source: None,
+        };
+        if !self.spec.no_auth
+            && let Err(error) = new.check_login(&self.admin.nodes().client().send(&calls::list_keyspaces())?)
+        {
+            bail!("{error}. Enable authentication in the old etcd, or add --accept-risk no-authentication");
+        }
+        Ok(())
     }
 
     fn check_creation(&self, validate_on_nodes: bool) -> Result<()> {

@@ -140,14 +140,14 @@ fn next_steps(arguments: &Arguments, report: &Path) -> String {
              old one; in a new cluster, only the third is needed:\n  \
              synod keyspace delete {name} --accept-risk lost-writes\n  \
              synod keyspace purge {name}\n  \
-             synod snapshot restore {to} --keyspace {name} --home REGION --bump-revision 1000000000 --mark-compacted\n\
-             If {name} was placed in certain regions, add them to that command with --regions: the snapshot does not record them."
+             synod snapshot restore {to} --keyspace {name} --home REGION"
         );
     }
+    let now = archive::Timestamp::now();
     let others = others(arguments).map_or(String::new(), |others| format!("{others}\n"));
     format!(
         "{others}The report is in {report}. Next, for each node of a NEW cluster (another `cluster` name, new certificates):\n  \
-         synod snapshot restore {to} --settings NEW.toml --bump-revision 1000000000 --mark-compacted\n  \
+         synod snapshot restore {to} --settings NEW.toml --restore-time {now}\n  \
          synod start --settings NEW.toml"
     )
 }

@@ -1,5 +1,7 @@
 //! Derives the placement of a restored keyspace from the one that it had before.
 
+use client::survey::placement::{CLUSTER_BACKUP, NO_BACKUP};
+use status::{KeyspaceStatus, PlacementStatus};
 use storage::machine::{PlacementBackup, PlacementRule};
 
 use crate::keyspace::PlacementChoice;
@@ -16,6 +18,25 @@ pub(crate) fn inherit_placement(given: &PlacementChoice, archived: &PlacementCho
     PlacementChoice {
         backup: given.backup.clone().or_else(|| archived.backup.clone().filter(is_kept)),
         regions: given.regions.clone().or_else(|| archived.regions.clone()),
+    }
+}
+
+/// Returns the placement of a keyspace in the running cluster, if it is restricted or archived elsewhere.
+pub(crate) fn current_placement(keyspace: &KeyspaceStatus) -> Option<PlacementChoice> {
+    let placement = keyspace.placement.as_ref()?;
+    placement_of(&PlacementRule {
+        regions: placement.regions.iter().cloned().collect(),
+        backup: backup_choice(placement),
+        ..PlacementRule::default()
+    })
+}
+
+/// Returns where a placement says that its keyspace is archived.
+pub(crate) fn backup_choice(placement: &PlacementStatus) -> PlacementBackup {
+    match placement.backup.as_str() {
+        CLUSTER_BACKUP => PlacementBackup::Cluster,
+        NO_BACKUP => PlacementBackup::None,
+        url => PlacementBackup::Url(url.to_owned()),
     }
 }
 

@@ -1,15 +1,55 @@
-//! Gives a restored keyspace the client CA requirement and the size limit of the saved one.
+//! Gives a restored keyspace the protection and the size limit of the saved one, or asks for a decision.
 
 use std::num::NonZeroU64;
+use std::path::PathBuf;
 
 use admin_api::keyspaces::KeyspaceRequest;
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use backup::{BackupFileError, RestoreSteps};
 use base::space::ByteSize;
+use clap::Args;
 use client::admin::calls;
 use settings::keyspace::DEFAULT;
+use status::KeyspaceStatus;
 
+use crate::keyspace::{LOGIN_FLAGS, NewKeyspace, hash_password};
 use crate::keyspace_client::AdminTarget;
+
+/// The options that decide which clients a restored keyspace accepts.
+#[derive(Debug, Args)]
+pub(crate) struct AccessOptions {
+    /// Enables authentication if the backup has it disabled, with the password of the user root from this file
+    #[arg(long, value_name = "FILE")]
+    root_password_file: Option<PathBuf>,
+    /// Restores a backup without authentication, even if its keyspace or `default` requires a login
+    #[arg(long, conflicts_with = "root_password_file")]
+    no_auth: bool,
+    /// Requires the keyspace's own client CA, even if the backup does not
+    #[arg(long, conflicts_with = "shared_ca")]
+    own_ca: bool,
+    /// Restores the data without the requirement of its own client CA, so that the clients of `default` can reach it
+    #[arg(long)]
+    shared_ca: bool,
+}
+
+impl AccessOptions {
+    /// Reads and hashes the password.
+    pub(crate) fn load(&self) -> Result<Access> {
+        Ok(Access {
+            password_hash: self.root_password_file.as_deref().map(hash_password).transpose()?,
+            no_auth: self.no_auth,
+            own_ca: (self.own_ca || self.shared_ca).then_some(self.own_ca),
+        })
+    }
+}
+
+/// What the administrator has decided about the clients of a restored keyspace.
+pub(crate) struct Access {
+    pub(super) password_hash: Option<String>,
+    no_auth: bool,
+    /// Whether it requires its own client CA; `None` to do as the saved keyspace.
+    pub(crate) own_ca: Option<bool>,
+}
 
 /// The restrictions that a restore adds to its destination.
 pub(crate) struct RestorePolicy {
@@ -18,12 +58,12 @@ pub(crate) struct RestorePolicy {
 }
 
 impl RestorePolicy {
-    /// Plans the restrictions of the destination `name`. `shared_ca` leaves out the requirement of an own CA.
+    /// Plans the restrictions of the destination `name`. Fails if it could be more open than its source.
     pub(crate) fn plan(
         admin: &AdminTarget,
         name: &str,
         steps: &RestoreSteps,
-        shared_ca: bool,
+        access: &Access,
     ) -> Result<RestorePolicy> {
         let (all, saved) = (
             admin.nodes().client().send(&calls::list_keyspaces())?,
@@ -33,15 +73,21 @@ impl RestorePolicy {
         let source = all
             .iter()
             .find(|known| known.id == Some(steps.file_summary().cluster_id));
-        let own_client_ca =
-            !shared_ca && (saved.client_ca.is_required() || source.is_some_and(|known| known.own_client_ca));
+        let own_client_ca = match access.own_ca {
+            Some(own) => own,
+            None => inherit_own_ca(name, steps, source, &all)?,
+        };
         ensure!(!own_client_ca || name != DEFAULT, BackupFileError::OwnClientCa);
-        let is_unknown = source.is_some_and(|known| known.unserved.is_some());
-        if is_unknown && !own_client_ca && !shared_ca {
-            eprintln!(
-                "warning: the saved keyspace is not served, so it is unknown whether it has required its own client CA \
-                 since the backup. If it has: synod keyspace client-ca {name} --own-ca"
-            );
+        let new = NewKeyspace {
+            name,
+            requires_login: steps.inventory.auth_enabled,
+            has_own_ca: own_client_ca,
+            source,
+        };
+        if !access.no_auth
+            && let Err(error) = new.check_login(&all)
+        {
+            bail!("{error}, because the backup has authentication disabled. {LOGIN_FLAGS}");
         }
         let present = all
             .iter()
@@ -68,7 +114,7 @@ impl RestorePolicy {
     pub(super) fn apply(&self, admin: &AdminTarget, name: &str) -> Result<()> {
         let send = |request: KeyspaceRequest, note: String| -> Result<()> {
             let warning = admin.nodes().send_with_retries(&request)?;
-            eprintln!("{note}, like the saved keyspace");
+            eprintln!("{note}");
             if let Some(warning) = warning {
                 eprintln!("warning: {warning}");
             }
@@ -81,7 +127,10 @@ impl RestorePolicy {
         if let bytes @ Some(limit) = self.size_limit {
             let (name, note) = (
                 name.to_owned(),
-                format!("{name} is limited to {}", ByteSize(limit.get())),
+                format!(
+                    "{name} is limited to {}, like the saved keyspace",
+                    ByteSize(limit.get())
+                ),
             );
             // A cluster with an older node cannot store the limit, but must be able to get the data back.
             if let Err(error) = send(KeyspaceRequest::SizeLimit { name, bytes }, note) {
@@ -92,4 +141,32 @@ impl RestorePolicy {
         }
         Ok(())
     }
+}
+
+/// Returns whether the saved keyspace requires its own client CA. Fails if neither the backup nor the cluster can tell.
+fn inherit_own_ca(
+    name: &str,
+    steps: &RestoreSteps,
+    source: Option<&KeyspaceStatus>,
+    all: &[KeyspaceStatus],
+) -> Result<bool> {
+    let is_destination_protected = all.iter().any(|known| known.name == name && known.own_client_ca);
+    if steps.omitted.policy.client_ca.is_required() || source.is_some_and(|known| known.own_client_ca) {
+        return Ok(true);
+    }
+    let is_from_etcd = steps.file_summary().cluster_id == 0;
+    let doubt = match source {
+        _ if is_destination_protected => return Ok(false),
+        Some(known) if known.unserved.is_some() => {
+            format!(
+                "{} is not served, so it may have required its own client CA since the backup",
+                known.name
+            )
+        }
+        None if is_from_etcd && all.iter().any(|known| known.own_client_ca) => {
+            "some keyspaces require their own client CA, and a backup in etcd's format does not record that".to_owned()
+        }
+        _ => return Ok(false),
+    };
+    bail!("{doubt}. Add --own-ca to require one for {name}, or --shared-ca to admit the clients of default");
 }

@@ -28,19 +28,19 @@ pub(crate) fn served_revision(tombstone: &KeyspaceTombstone, log: u64, revision:
     tombstone.revision
 }
 
-/// Returns the bump for a backup with `revision`, if the name has served revisions up to `served`. The backup of another
-/// name (not `is_own`) may have other clients, so it keeps its revisions unless a bump is `requested`.
-pub(crate) fn protect_revisions(name: &str, served: i64, revision: i64, requested: u64, is_own: bool) -> u64 {
+/// Returns the bump for a backup with `revision`, if the name has served revisions up to `served`. A `requested` bump of 0
+/// is the decision to keep the revisions.
+pub(crate) fn protect_revisions(name: &str, served: i64, revision: i64, requested: u64) -> u64 {
     let needed = needed_bump(served, revision, requested);
     if needed == requested {
         return requested;
     }
     let reason = format!("an earlier keyspace named {name} may have served revisions up to {served}");
-    if is_own || requested > 0 {
+    if requested > 0 {
         eprintln!("{reason}, so the revision is raised by {needed} and marked as compacted");
         return needed;
     }
-    eprintln!("warning: {reason}. If it still has clients, they need --bump-revision {needed} --mark-compacted");
+    eprintln!("warning: {reason}. With --keep-revisions, its clients would miss changes");
     requested
 }
 
@@ -57,10 +57,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_outdated_backup_is_raised_if_it_has_the_same_name_or_a_bump() {
-        let bump = |revision, requested, is_own| protect_revisions("orders", 10, revision, requested, is_own);
-        assert_eq!([bump(4, 0, true), bump(4, 3, true), bump(4, 100, true)], [8, 8, 100]);
-        assert_eq!([bump(10, 0, true), bump(4, 0, false), bump(4, 3, false)], [0, 0, 8]);
+    fn an_outdated_backup_is_raised_unless_it_keeps_its_revisions() {
+        let bump = |revision, requested| protect_revisions("orders", 10, revision, requested);
+        assert_eq!([bump(4, 0), bump(4, 3), bump(4, 100), bump(10, 3)], [0, 8, 100, 3]);
     }
 
     #[test]

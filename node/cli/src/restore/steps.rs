@@ -14,40 +14,51 @@ use settings::keyspace::{DEFAULT, check_name};
 use status::capacity::{CapacityError, KEYSPACE_BYTES, LogCapacity};
 use storage::machine::{CopyProgress, CopyStep};
 
-use super::RestorePolicy;
+use super::{Access, RestorePolicy};
 use crate::keyspace_client::AdminTarget;
 use crate::output::progress_bar;
 
 /// The maximum disk space that the journal and compactions use during a restore, in addition to the store.
 pub(crate) const MAX_JOURNAL_BYTES: u64 = 512 << 20;
 
-/// Checks the whole file, and that the keyspace `name` has space for it. Nothing changes. `regions` are those of a new
-/// keyspace, or empty for all nodes.
-pub(crate) fn check_restore(
+/// Checks the whole file for a restore into the keyspace `name`. Unless a bump of 0 is `stated`, the caller must still
+/// set the bump.
+pub(crate) fn read_steps(
     admin: &AdminTarget,
     name: &str,
     file: &Path,
-    bump: u64,
-    regions: &[String],
+    stated: Option<u64>,
+    access: &Access,
 ) -> Result<RestoreSteps> {
     if name != DEFAULT {
         check_name(name)?;
     }
+    let largest = admin
+        .nodes()
+        .client()
+        .send(&calls::read_import_info())?
+        .max_request_bytes;
+    let mut steps = RestoreSteps::check(file, stated.unwrap_or(1), largest)?;
+    if let Some(hash) = &access.password_hash {
+        steps.require_login(hash);
+    }
+    Ok(steps)
+}
+
+/// Checks that the keyspace `name` has space for the steps. `regions` are those of a new keyspace, or empty for all nodes.
+pub(crate) fn check_space(admin: &AdminTarget, name: &str, steps: &RestoreSteps, regions: &[String]) -> Result<()> {
     let sender = ImportStepSender::new(name, &admin.client())?;
-    let read_cluster_info = || admin.nodes().client().send(&calls::read_import_info());
-    let steps = RestoreSteps::check(file, bump, read_cluster_info()?.max_request_bytes)?;
     // The keyspace may not exist yet, or an earlier run may have copied part of the file.
     let present = sender.read_info().ok();
     let capacity = match regions_to_check(admin, name, regions) {
-        regions if regions.is_empty() => read_cluster_info()?.capacity,
+        regions if regions.is_empty() => admin.nodes().client().send(&calls::read_import_info())?.capacity,
         regions => {
             let mut status = ClusterStatus::fetch(&admin.nodes().admin)?.most_current().clone();
             status.members.retain(|member| allows(&regions, &member.region));
             LogCapacity::of(&status)
         }
     };
-    check_capacity(&steps, &capacity, present).map_err(|error| anyhow!("nothing is restored, because {error}"))?;
-    Ok(steps)
+    check_capacity(steps, &capacity, present).map_err(|error| anyhow!("nothing is restored, because {error}"))
 }
 
 /// Returns the regions of the keyspace `name` if it exists, and otherwise `planned`.

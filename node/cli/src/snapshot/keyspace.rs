@@ -2,30 +2,33 @@
 
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Context, Result, bail};
 use backup::{BackupSummary, OmittedSettings};
 use clap::{ArgGroup, Args};
-use client::survey::placement::regions_of;
+use client::admin::calls;
+use client::survey::cluster_status::ClusterStatus;
+use client::survey::placement::describe_regions;
 use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
+use storage::machine::{PlacementBackup, PlacementRule};
 
-use crate::keyspace::{KeyspaceSpec, PlacementOptions};
+use crate::keyspace::{KeyspaceSpec, PlacementChoice, PlacementOptions};
 use crate::keyspace_client::AdminTarget;
 use crate::restore::{
-    RestorePolicy, check_restore, fetch_tombstone, inherit_placement, placement_of, protect_revisions, send_restore,
-    served_revision,
+    Access, RestorePolicy, check_space, current_placement, fetch_tombstone, inherit_placement, placement_of,
+    protect_revisions, read_steps, resume_or_choose_bump, send_restore, served_revision,
 };
 use crate::risk::RiskKind;
 
 /// The running cluster to restore into, and the options for a new keyspace.
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("placed").args(["regions", "all_nodes", "backup_url", "backup"]).multiple(true).conflicts_with("settings"))]
+#[command(group = ArgGroup::new("placed").args(["regions", "backup_url", "backup"]).multiple(true).conflicts_with("settings"))]
 pub(super) struct RestoreTarget {
     /// The home region of a new keyspace [default: the region of the leader of `default`]
     #[arg(long, value_name = "REGION", conflicts_with = "settings")]
     home: Option<String>,
     #[command(flatten)]
-    placement: PlacementOptions,
+    pub(super) placement: PlacementOptions,
     /// The quorum system of a new keyspace [default: as for `synod keyspace create`]
     #[arg(long, value_name = "SYSTEM", conflicts_with = "settings")]
     system: Option<String>,
@@ -37,28 +40,47 @@ pub(super) struct RestoreTarget {
 }
 
 impl RestoreTarget {
-    /// Restores `file` into the keyspace `name`, with its revision raised by `bump`.
-    pub(super) fn restore(&self, name: &str, file: &Path, bump: u64, shared_ca: bool) -> Result<BackupSummary> {
-        let mut wanted = KeyspaceSpec {
-            placement: self.placement.choice(),
+    /// Restores `file` into the keyspace `name`. `stated` is the revision bump in the options, if they have one.
+    pub(super) fn restore(
+        &self,
+        name: &str,
+        file: &Path,
+        stated: Option<u64>,
+        access: &Access,
+    ) -> Result<BackupSummary> {
+        let mut steps = read_steps(&self.admin, name, file, stated, access)?;
+        let (log, revision) = (steps.file_summary().cluster_id, steps.file_summary().revision);
+        let all = self.admin.nodes().client().send(&calls::list_keyspaces())?;
+        let source = all.iter().find(|known| known.id == Some(log));
+        let tombstone = fetch_tombstone(&self.admin.nodes, name)?;
+        let is_own = tombstone.ids.contains(&log);
+
+        let served = served_revision(&tombstone, log, revision);
+        let running = source.filter(|source| source.unserved.is_none());
+        let recent = running.map(|source| source.revision).or(is_own.then_some(served));
+        let bump = stated.map_or_else(|| resume_or_choose_bump(&self.admin, name, &steps, recent), Ok)?;
+        steps.set_bump(protect_revisions(name, served, revision, bump))?;
+
+        let (given, is_new) = (self.placement.choice(), all.iter().all(|known| known.name != name));
+        let purged = tombstone.placement.as_ref();
+        // The backup may be older than the placement of its keyspace.
+        let earlier = match (source, purged) {
+            (Some(source), _) if source.placement.is_some() => current_placement(source),
+            (_, Some(rule)) if is_own => placement_of(rule),
+            _ => self.saved_placement(steps.omitted.placement.as_ref(), is_new)?,
+        };
+        let of_name = purged.filter(|_| is_new && given.regions.is_none());
+        let placement = match earlier.or_else(|| placement_of(of_name?)) {
+            Some(earlier) => self.inherit(name, &given, &earlier)?,
+            None => given,
+        };
+        check_space(&self.admin, name, &steps, placement.regions())?;
+
+        let policy = RestorePolicy::plan(&self.admin, name, &steps, access)?;
+        let wanted = KeyspaceSpec {
+            placement,
             ..KeyspaceSpec::restore_target(name, self.home.as_deref(), self.system.as_deref(), &self.accept)
         };
-        let mut steps = check_restore(&self.admin, name, file, bump, wanted.placement.regions())?;
-        let (tombstone, saved) = (fetch_tombstone(&self.admin.nodes, name)?, steps.file_summary());
-        let is_own = tombstone.ids.contains(&saved.cluster_id);
-        let served = served_revision(&tombstone, saved.cluster_id, saved.revision);
-        let raised = protect_revisions(name, served, saved.revision, bump, is_own);
-        if let Some(earlier) = tombstone.placement.as_ref().and_then(placement_of)
-            && self.admin.nodes().find(name).is_none()
-            && (is_own || wanted.placement.regions.is_none())
-        {
-            eprintln!("{name} gets the placement of the purged keyspace with that name, unless options state another");
-            wanted.placement = inherit_placement(&wanted.placement, &earlier);
-        }
-        if raised != bump {
-            steps = check_restore(&self.admin, name, file, raised, wanted.placement.regions())?;
-        }
-        let policy = RestorePolicy::plan(&self.admin, name, &steps, shared_ca)?;
         if name == DEFAULT {
             wanted.placement.check_restore_target(name, &self.admin.nodes())?;
         } else {
@@ -70,6 +92,37 @@ impl RestoreTarget {
         send_restore(&self.admin, name, &steps, &policy)?;
         Ok(steps.into_summary())
     }
+
+    /// Returns the placement in a file. A file may come from any cluster, so the nodes never archive to a URL in it.
+    fn saved_placement(&self, rule: Option<&PlacementRule>, is_new: bool) -> Result<Option<PlacementChoice>> {
+        let Some(mut saved) = rule.and_then(placement_of) else {
+            return Ok(None);
+        };
+        let own_url = saved.backup.take_if(|backup| matches!(backup, PlacementBackup::Url(_)));
+        if own_url.is_some() && is_new && self.placement.choice().backup.is_none() {
+            let live = ClusterStatus::fetch(&self.admin.nodes().admin)?;
+            if live.most_current().backup.is_some() {
+                bail!(
+                    "the saved keyspace had a backup URL of its own, so state where the copy is archived: add \
+                     --backup-url URL, --backup cluster or --backup none"
+                );
+            }
+        }
+        Ok(Some(saved))
+    }
+
+    /// Returns the `earlier` placement as far as the options do not override it. Fails if `name` cannot have that.
+    fn inherit(&self, name: &str, given: &PlacementChoice, earlier: &PlacementChoice) -> Result<PlacementChoice> {
+        let (choice, regions) = (inherit_placement(given, earlier), describe_regions(earlier.regions()));
+        let origin =
+            format!("the original of {name} was placed on {regions}, which --regions or --all-nodes overrides");
+        let checked = choice.check_restore_target(name, &self.admin.nodes());
+        checked.with_context(|| origin.clone())?;
+        if given.regions.is_none() {
+            eprintln!("{origin}");
+        }
+        Ok(choice)
+    }
 }
 
 /// Warns of each saved setting that the `target` lacks. A file may come from any cluster, so it changes none of these.
@@ -78,12 +131,6 @@ fn report_omitted_settings(saved: &OmittedSettings, target: &KeyspaceStatus) {
     let warn = |setting: &str, command: String| {
         eprintln!("warning: {name} does not get the saved {setting}: synod keyspace {command}");
     };
-    if !saved.regions.is_empty() && regions_of(target).is_empty() {
-        warn(
-            "placement",
-            format!("place {name} --regions {}", saved.regions.join(",")),
-        );
-    }
     if let (Some(writes), None) = (saved.write_limit, target.write_limit) {
         warn("write limit", format!("limit {name} --writes {writes}"));
     }

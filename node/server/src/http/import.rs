@@ -152,7 +152,7 @@ fn kv_error_response(error: KvError) -> ErrorResponse {
         KvError::TooLate | KvError::AuthMoved => return (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
         KvError::NotEmpty => format!("the keyspace has data, and a backup is restored only into an empty one. {anew}"),
         KvError::OtherCopy => format!(
-            "the restore of another file, or with another --bump-revision, has begun in this keyspace, and repeating that command finishes it. {anew}"
+            "the restore of another file, or with other flags for its revision or password, has begun in this keyspace, and repeating that command finishes it. {anew}"
         ),
         KvError::NoSpace => format!(
             "{error}: the import needs more space than storage.quota_bytes allows, or an administrator has raised the alarm NOSPACE"

@@ -48,7 +48,7 @@ pub(super) fn range_all(revision: i64) -> RangeRequest {
     }
 }
 
-async fn content(member: &Member, name: &str, revision: i64) -> Result<Vec<KeyValue>, Status> {
+pub(super) async fn content(member: &Member, name: &str, revision: i64) -> Result<Vec<KeyValue>, Status> {
     let mut client = KvClient::new(channel(member, name)).max_decoding_message_size(usize::MAX);
     Ok(client.range(range_all(revision)).await?.into_inner().kvs)
 }
@@ -98,6 +98,7 @@ pub(super) async fn create_for_restore(cluster: &Cluster, name: &str) {
         home: "region-1".to_owned(),
         configuration: status.genesis.expect("it is an initial member"),
         for_restore: true,
+        no_auth: false,
     };
     post(cluster, "/v1/keyspaces", &request, "done").await;
 }
@@ -220,7 +221,7 @@ async fn clients_see_nothing_of_a_restore_until_all_is_there() {
     let some = refused(&cluster, "snapshot save --all-keyspaces --out .", "not saved: orders").await;
     assert!(output_text(&some).contains(&format!("default: revision {last}")));
 
-    let again = words("snapshot restore a.snap --keyspace orders");
+    let again = words("snapshot restore a.snap --keyspace orders --keep-revisions");
     tokio::join!(run_ok(&cluster, &again), run_ok(&cluster, &again));
     for member in &cluster.members {
         for revision in [0, 4, 9] {
@@ -299,7 +300,7 @@ async fn an_administrator_saves_all_keyspaces_and_restores_backups_of_every_orig
         async |line: &str| json_output(&synod(&cluster, &words(&format!("{line} --token-file token -o json"))).await);
     let restore = async |file: &str, name: &str| {
         run(&format!(
-            "snapshot restore {file} --keyspace {name} --accept-risk one-disk"
+            "snapshot restore {file} --keyspace {name} --accept-risk one-disk --keep-revisions"
         ))
         .await
     };

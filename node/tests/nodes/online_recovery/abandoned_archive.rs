@@ -63,16 +63,15 @@ async fn an_abandoned_recovery_captures_no_restore() {
     let advice = list.lines().find(|line| line.contains("abandoned recovery"));
     assert!(advice.is_some_and(|line| line.ends_with(&abandoned.1)), "{list}");
 
-    let late_base = add_late_base(archive.path(), &abandoned.1);
-    assert_refused(&cluster, "backup drill", "the restore drill failed for default").await;
-    std::fs::remove_file(late_base).expect("it was written");
     run(&cluster, "backup drill").await;
 
     cluster.members.iter_mut().for_each(|member| member.kill());
+    let late_base = add_late_base(archive.path(), &abandoned.1);
     for selection in ["default", "--all"] {
         let line = format!("backup restore {selection} --url {url} --out refused");
         assert_refused(&cluster, &line, &format!("--cluster {}", continued.1)).await;
     }
+    std::fs::remove_file(late_base).expect("it was written");
     let selected = format!("--url {url} --cluster {}", abandoned.1);
     assert_eq!(restore(&cluster, &selected).await, abandoned);
 }

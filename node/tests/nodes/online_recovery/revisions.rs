@@ -110,22 +110,17 @@ async fn an_old_history_is_restored_above_the_later_ones_in_the_bucket() {
     cluster.members.truncate(1);
     recover(&cluster, "--lost n2,n3 --yes --accept-risk lost-writes").await;
     let (mut served, _) = put_archived(&cluster).await;
-    let to_file = synod(
-        &cluster,
-        &words(&format!("backup restore default --cluster {old} --out old.snap")),
-    )
-    .await;
-    assert!(
-        String::from_utf8_lossy(&to_file.stderr).contains("--bump-revision"),
-        "{to_file:?}"
-    );
     drop(cluster);
 
-    // The second restore must also pass the first.
-    for selection in ["--all", "default --keyspace default"] {
+    // Each restore must also pass the earlier ones.
+    for (selection, flags) in [("--all", BUMP), ("--all", ""), ("default --keyspace default", BUMP)] {
         let mut new = Cluster::prepare_with(1, "majority", &[], &settings);
         new.bootstrap().await;
-        run(&new, &format!("backup restore {selection} --cluster {old} {BUMP}")).await;
+        run(
+            &new,
+            format!("backup restore {selection} --cluster {old} {flags}").trim_end(),
+        )
+        .await;
         let (next, _) = put_archived(&new).await;
         assert!(next > served + 500_000_000, "{next} follows {served}");
         served = next;

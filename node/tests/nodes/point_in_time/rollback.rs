@@ -159,10 +159,12 @@ async fn the_name_of_a_purged_keyspace_keeps_its_placement_and_its_revisions() {
             node.run("keyspace purge orders").await;
         }
         node.run(command).await;
-        node.await_archived("orders", served + 2).await;
+        let restored = revision(node.orders);
+        assert!(restored >= served + 2, "{command}: {restored} follows {served}");
+        node.await_archived("orders", restored).await;
         node.run(command).await;
         assert_eq!(etcdctl(node.orders, "get key"), "key\ngood", "{command}");
-        assert_eq!(revision(node.orders), served + 2, "{command}");
+        assert_eq!(revision(node.orders), restored, "{command}");
         let placement = &node.json("keyspace list").await[1]["placement"];
         assert_eq!(
             json!([placement["regions"], placement["backup"]]),

@@ -17,6 +17,11 @@ impl KeyspaceContext<'_> {
     /// Returns the step that creates the keyspace, if the cluster can provide what the resource requests.
     pub(super) fn create(&self, resource: &Resource) -> Result<Step, StatusNote> {
         let (spec, wanted) = (&resource.spec, resource.spec.placement().unwrap_or_default());
+        if spec.secret.is_none() && !spec.no_auth && self.find("default").is_some_and(|listed| listed.auth_enabled) {
+            return Err(StatusNote::needs_decision(
+                "default requires a login, but this keyspace would not: set secret, or allow that with noAuth".to_owned(),
+            ));
+        }
         self.check_backup_url(resource, &wanted)?;
         let members = self.members(spec, &wanted.regions)?;
         self.check_system(spec, &members)?;

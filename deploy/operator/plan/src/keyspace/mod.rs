@@ -49,6 +49,8 @@ pub struct Spec {
     pub when_deleted: WhenDeleted,
     /// The Secret for the keyspace's clients.
     pub secret: Option<SecretSpec>,
+    /// Whether a new keyspace without `secret` may accept clients without a login, although `default` requires one.
+    pub no_auth: bool,
 }
 
 /// A request for a Secret with the keyspace's endpoint, CA and credentials.
@@ -114,6 +116,8 @@ pub struct KeyspaceListing {
     pub deleted: Option<u64>,
     /// Whether a backup is being restored into the keyspace.
     pub restoring: bool,
+    /// Whether clients must log in.
+    pub auth_enabled: bool,
     /// Describes the pending change that makes the keyspace's members match the cluster's.
     pub following: Option<String>,
     /// Whether that change needs an administrator to do what `following` describes.

@@ -92,6 +92,21 @@ impl Cluster {
 }
 
 #[test]
+fn where_default_requires_a_login_a_new_keyspace_needs_a_secret_or_a_waiver() {
+    let (mut cluster, mut here) = (Cluster::new(), resource("synod", WhenDeleted::Keep));
+    cluster.listed.push(KeyspaceListing {
+        name: "default".to_owned(),
+        auth_enabled: true,
+        ..KeyspaceListing::default()
+    });
+    assert!(cluster.rejection("eu", &mut here).contains("noAuth"));
+    for (secret, no_auth) in [(Some(SecretSpec::default()), false), (None, true)] {
+        (here.spec.secret, here.spec.no_auth) = (secret, no_auth);
+        assert_eq!(plan(&here, cluster.store("eu")), Ok(Some(Step::Create)));
+    }
+}
+
+#[test]
 fn an_interrupted_creation_with_a_password_is_finished_but_a_restore_is_left_alone() {
     let (mut cluster, mut here) = (Cluster::new(), resource("synod", WhenDeleted::Keep));
     here.spec.secret = Some(SecretSpec::default());

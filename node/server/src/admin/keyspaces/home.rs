@@ -26,10 +26,18 @@ impl KeyspaceAdmin {
         home: String,
         proposal: Proposal,
         for_restore: bool,
+        no_auth: bool,
         placement: Option<InitialPlacement>,
     ) -> Result<(), KeyspaceError> {
         let lock = self.lock_changes(&name).await?;
         let planned = self.plan_creation(name, home, proposal, for_restore, placement).await?;
+        // The plan has read `default` linearizably. An import decides about the logins of a keyspace that it opens.
+        if planned.is_some() && !for_restore && !no_auth && self.default.state.auth().enabled {
+            return Err(KeyspaceError::permanent(
+                "default requires a login, but the new keyspace would not. Create it with --root-password-file or \
+                 --own-ca, or allow that with --no-auth (in a request: \"no_auth\": true)",
+            ));
+        }
         let lock = lock.confirm().await.map_err(KeyspaceError::lock_lost)?;
         match planned {
             Some((keyspace, None)) => {

@@ -118,9 +118,10 @@ impl KeyspaceAdmin {
                 home,
                 configuration,
                 for_restore,
+                no_auth,
                 placement,
             } => self
-                .create(name, home, configuration, for_restore, placement)
+                .create(name, home, configuration, for_restore, no_auth, placement)
                 .await
                 .map(|()| None),
             KeyspaceRequest::CheckCreate {

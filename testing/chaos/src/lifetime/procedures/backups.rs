@@ -50,7 +50,9 @@ impl Lifetime {
         if access == Access::Certificate {
             self.deployment.install_tenant(&copy)?;
         }
-        self.restore_into(&copy, access, &format!("{name} {flags}")).await?;
+        // The copy's ledger continues at the revision of that point.
+        self.restore_into(&copy, access, &format!("{name} {flags} --keep-revisions"))
+            .await?;
         let ledger = self.writers[&name].writer.ledger().copy_at(point);
         self.start_writer(&copy, access, ledger);
         Ok(true)
@@ -82,7 +84,8 @@ impl Lifetime {
 
     async fn restore_into(&mut self, name: &str, access: Access, source: &str) -> DrillResult {
         let (home, flags) = (self.pick_home(&self.intent.present()), self.flags_for_present_nodes());
-        let line = format!("backup restore {source} --keyspace {name} --home {home} {flags}");
+        let login = if access == Access::Open { " --no-auth" } else { "" };
+        let line = format!("backup restore {source} --keyspace {name} --home {home}{login} {flags}");
         self.require(&line).await?;
         let mut intent = KeyspaceIntent::new(access);
         // It gets the limits of that point.

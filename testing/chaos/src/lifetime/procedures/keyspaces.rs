@@ -25,7 +25,7 @@ impl Lifetime {
         flags: &str,
     ) -> DrillResult<bool> {
         let protection = match access {
-            Access::Open => "",
+            Access::Open => " --no-auth",
             Access::Password => " --root-password-file password",
             Access::Certificate => {
                 self.deployment.install_tenant(name)?;

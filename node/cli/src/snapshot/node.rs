@@ -1,0 +1,65 @@
+//! `synod snapshot restore --settings`: decides what a backup file becomes on one node of a new cluster.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use archive::Timestamp;
+use backup::{BackupFileError, BackupSummary, OmittedSettings};
+use client::survey::placement::{allows, describe_regions};
+use quorum::Member;
+
+use crate::restore::choose_bump;
+
+/// How far the clocks of two machines may differ.
+const MAX_CLOCK_SKEW: Duration = Duration::from_mins(10);
+
+/// The options that all nodes of a restored cluster must share.
+pub(super) struct NodeRestore<'a> {
+    pub(super) members: &'a [Member],
+    /// The revision bump, if the options state one.
+    pub(super) stated: Option<u64>,
+    pub(super) time: Option<Timestamp>,
+    pub(super) shared_ca: bool,
+    pub(super) all_nodes: bool,
+}
+
+impl NodeRestore<'_> {
+    /// Returns the revision bump. Fails if `default` of the new cluster would be more open than the saved keyspace.
+    pub(super) fn decide(&self, saved: &BackupSummary, omitted: &OmittedSettings) -> Result<u64> {
+        ensure!(
+            self.shared_ca || !omitted.policy.client_ca.is_required(),
+            BackupFileError::OwnClientCa
+        );
+        let regions = Vec::from_iter(omitted.placement.iter().flat_map(|rule| rule.regions.iter().cloned()));
+        if !self.all_nodes
+            && let Some(outside) = self.members.iter().find(|member| !allows(&regions, &member.region))
+        {
+            bail!(
+                "the saved keyspace was placed on {}, but the keyspace default is on all nodes, and {} is in {}. Restore \
+                 it into another keyspace with --keyspace, or allow that with --all-nodes",
+                describe_regions(&regions),
+                outside.name,
+                outside.region
+            );
+        }
+        match self.stated {
+            Some(bump) => Ok(bump),
+            None => choose_bump(saved.revision, None, self.shared_time()?),
+        }
+    }
+
+    /// Returns the time that sets the revision. Nodes that read their own clocks would begin with different states.
+    fn shared_time(&self) -> Result<Timestamp> {
+        let now = Timestamp::now();
+        match self.time {
+            Some(time) if time.since(now) > MAX_CLOCK_SKEW => bail!("--restore-time {time} is in the future"),
+            Some(time) => Ok(time),
+            None if self.members.len() == 1 => Ok(now),
+            None => bail!(
+                "all nodes must continue at the same new revision, which follows from the time of the restore. Pass \
+                 the same time on every node: --restore-time {now}. If no client of the old cluster will use this one, \
+                 --keep-revisions works too"
+            ),
+        }
+    }
+}
