@@ -71,6 +71,7 @@ pub fn judge(observation: &Observation, cache: &mut ToleranceCache) -> Verdict {
         expiring_certificates: observation.tls.find_expiring(&observation.members),
         fenced_data: FencedMember::list(&observation.fenced, &observation.members),
         recovery_advice: None,
+        unusable_lists: observation.tls.find_unusable_lists(&observation.members),
         url_mismatches: observation.tls.find_url_mismatches(&observation.members),
         keyspaces,
     }

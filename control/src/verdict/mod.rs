@@ -32,7 +32,7 @@ pub use judge::{DISKS_FULL, NO_REPLICA, judge};
 pub use links::LinkVerdict;
 pub use observation::{LeaderFault, LogObservation, Observation, ReplicaReport};
 pub use residency::Residency;
-pub use tls::{ExpiringCertificate, TlsObservation, TlsReport, UrlMismatch};
+pub use tls::{ExpiringCertificate, TlsObservation, TlsReport, UnusableList, UrlMismatch};
 pub use tolerance::{Tolerance, ToleranceCache};
 pub use zones::{ZoneMismatch, ZoneReport};
 
@@ -61,6 +61,9 @@ pub struct Verdict {
     /// The members that advertise `http://` for a port that requires TLS.
     #[serde(default)]
     pub url_mismatches: Vec<UrlMismatch>,
+    /// The revocation lists that members cannot use.
+    #[serde(default)]
+    pub unusable_lists: Vec<UnusableList>,
     /// The members that keep data from before a recovery.
     #[serde(default)]
     pub fenced_data: Vec<FencedMember>,
@@ -213,6 +216,7 @@ impl Verdict {
             zone_mismatches: self.zone_mismatches.clone(),
             expiring_certificates: self.expiring_certificates.clone(),
             url_mismatches: self.url_mismatches.clone(),
+            unusable_lists: self.unusable_lists.clone(),
             fenced_data: self.fenced_data.clone(),
             recovery_advice: self.recovery_advice.clone(),
             keyspaces: vec![keyspace.clone()],

@@ -1,4 +1,4 @@
-//! The members' expiring certificates, and client URLs that do not match their ports.
+//! The members' expiring certificates and unusable revocation lists, and client URLs that do not match their ports.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +21,9 @@ pub struct TlsReport {
     pub plaintext_url: Option<String>,
     /// U11: the IDs of the logs whose clients the node rejects, because it has not loaded their CA.
     pub closed_logs: BTreeSet<u64>,
+    /// The paths of the unusable revocation lists, whose CAs the node therefore does not trust.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unusable_lists: BTreeSet<String>,
 }
 
 impl TlsReport {
@@ -37,6 +40,7 @@ impl TlsReport {
         TlsReport {
             expiring,
             closed_logs: BTreeSet::new(),
+            unusable_lists: BTreeSet::new(),
             plaintext_url: (has_tls && client_url.starts_with("http://")).then(|| client_url.to_owned()),
         }
     }
@@ -66,6 +70,15 @@ pub struct ExpiringCertificate {
     pub nodes: Vec<String>,
     /// The use and the first expiry, as text.
     pub summary: String,
+}
+
+/// A revocation list that members cannot use. They reject the clients of its CA.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnusableList {
+    /// Its path.
+    pub file: String,
+    /// The names of the members.
+    pub nodes: Vec<String>,
 }
 
 /// A member that advertises `http://` for a port that requires TLS.
@@ -111,6 +124,17 @@ impl TlsObservation {
                 summary: first.describe(self.now),
             })
             .collect()
+    }
+
+    pub(super) fn find_unusable_lists(&self, members: &[Member]) -> Vec<UnusableList> {
+        let mut by_file = BTreeMap::<String, Vec<String>>::new();
+        for member in members {
+            let report = self.reports.get(&member.node);
+            for file in report.into_iter().flat_map(|report| &report.unusable_lists) {
+                by_file.entry(file.clone()).or_default().push(member.name.clone());
+            }
+        }
+        Vec::from_iter(by_file.into_iter().map(|(file, nodes)| UnusableList { file, nodes }))
     }
 
     pub(super) fn find_url_mismatches(&self, members: &[Member]) -> Vec<UrlMismatch> {

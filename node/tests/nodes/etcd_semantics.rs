@@ -24,6 +24,8 @@ mod gzip;
 mod lagging;
 #[path = "semantics/leases.rs"]
 mod leases;
+#[path = "semantics/lock_permissions.rs"]
+mod lock_permissions;
 #[path = "semantics/logins.rs"]
 mod logins;
 #[path = "semantics/long_reads.rs"]

@@ -92,13 +92,25 @@ pub struct TokenRecord {
     pub expires_at: Option<u64>,
 }
 
-/// The revocation of a node's certificates. Times are in seconds since 1970.
+/// The revocation of a node's certificates, or the record of its removal. Times are in seconds since 1970.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeRevocation {
-    /// The time of the revocation.
+    /// The time of the revocation or removal. A node that is not a member joins only with a certificate whose validity
+    /// begins at this time or later.
     pub revoked_at: i64,
     /// Certificates whose validity begins before this time are rejected.
     pub issued_before: i64,
+}
+
+impl NodeRevocation {
+    /// The value of `issued_before` in the record of a removal.
+    pub const NO_CERTIFICATES: i64 = 0;
+
+    /// Returns whether any certificate is revoked.
+    #[must_use]
+    pub fn covers_certificates(&self) -> bool {
+        self.issued_before != Self::NO_CERTIFICATES
+    }
 }
 
 /// The tokens and the revocations.
@@ -107,7 +119,7 @@ pub struct NodeRevocation {
 pub struct AccessRecords {
     /// The tokens by name. A revoked token is removed.
     pub tokens: BTreeMap<String, TokenRecord>,
-    /// The nodes with revoked certificates.
+    /// The nodes with revoked certificates, and those that were removed.
     pub revoked_nodes: BTreeMap<NodeId, NodeRevocation>,
 }
 

@@ -111,7 +111,8 @@ fn change(planner: &mut Planner<'_>) -> Result<(), StatusNote> {
             add_pod(planner)?;
         }
         let message = format!(
-            "{} has not joined yet; check that its pod has a certificate",
+            "{} has not joined yet; check that its pod has a certificate. A node that was removed before also needs \
+             `synod member allow`, with the number from its log",
             first.name
         );
         return Err(StatusNote::new(Reason::Growing, message));

@@ -8,6 +8,7 @@
 //! * An expired certificate in the CA file is not trusted.
 //! * A certificate revocation list (CRL) can revoke certificates. Revoking a CA certificate also revokes all
 //!   certificates that it issued, directly or indirectly.
+//! * While the list of a CA is unusable, nothing below that CA is accepted.
 
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};
 use x509_parser::prelude::{ASN1Time, FromDer, X509Version};
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-use super::revocations::RevocationCheck;
+use super::revocations::{RevocationCheck, have_same_key};
 
 /// Builds a verifier that checks client certificates against these CA certificates.
 pub(super) fn verifier(
@@ -49,6 +50,7 @@ pub(super) fn verifier(
     Ok(Arc::new(ClientVerifier {
         inner: usual,
         chains: (!issuers.is_empty()).then(|| library(&issuers)).transpose()?,
+        unchecked_cas: find_unchecked(&listed, &revoked.revocations.unknown),
         trusted: listed,
         issuers,
         revoked_cas: fallen,
@@ -72,6 +74,8 @@ struct ClientVerifier {
     revoked_cas: Vec<CertificateDer<'static>>,
     /// The certificates in the CA file that have expired.
     expired_cas: Vec<CertificateDer<'static>>,
+    /// The CAs whose list is unusable, and the certificates in the CA file that are below them.
+    unchecked_cas: Vec<CertificateDer<'static>>,
     revoked: RevocationCheck,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -84,7 +88,7 @@ pub(super) fn parse_certificate<'c>(
 }
 
 /// Returns whether one of these CAs signed the certificate directly.
-fn is_signed_by(certificate: &X509Certificate<'_>, cas: &[CertificateDer<'_>]) -> bool {
+pub(super) fn is_signed_by(certificate: &X509Certificate<'_>, cas: &[CertificateDer<'_>]) -> bool {
     cas.iter().flat_map(parse_certificate).any(|ca| {
         ca.subject().as_raw() == certificate.issuer().as_raw()
             && certificate.verify_signature(Some(ca.public_key())).is_ok()
@@ -109,6 +113,26 @@ fn partition_revoked(
             None => return (good, fallen),
         }
     }
+}
+
+/// Returns the `unknown` CAs, whose list is unusable, and those of `listed` that such a list could revoke.
+fn find_unchecked(
+    listed: &[CertificateDer<'static>],
+    unknown: &[CertificateDer<'static>],
+) -> Vec<CertificateDer<'static>> {
+    let mut unchecked = unknown.to_vec();
+    while !unchecked.is_empty()
+        && let Some(below) = (listed.iter()).find(|one| !unchecked.contains(one) && is_below(one, &unchecked))
+    {
+        unchecked.push(below.clone());
+    }
+    unchecked
+}
+
+/// Returns whether a certificate is one of these CAs, or one of them signed it.
+fn is_below(certificate: &CertificateDer<'_>, cas: &[CertificateDer<'_>]) -> bool {
+    cas.iter().any(|ca| have_same_key(ca, certificate))
+        || parse_certificate(certificate).is_ok_and(|certificate| is_signed_by(&certificate, cas))
 }
 
 /// Returns whether a certificate in the CA file may issue other certificates. rustls treats every trusted certificate
@@ -253,7 +277,13 @@ impl ClientCertVerifier for ClientVerifier {
         if verified.is_err() && std::iter::once(end_entity).chain(intermediates).any(has_expired_ca) {
             return Err(CertificateError::Expired.into());
         }
-        verified.map(|()| ClientCertVerified::assertion())
+        verified?;
+
+        let mut chain = std::iter::once(end_entity).chain(intermediates);
+        if !self.unchecked_cas.is_empty() && chain.any(|certificate| is_below(certificate, &self.unchecked_cas)) {
+            return Err(CertificateError::UnknownRevocationStatus.into());
+        }
+        Ok(ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(

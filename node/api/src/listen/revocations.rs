@@ -32,6 +32,8 @@ pub(super) struct Revocations {
     lists: Vec<LoadedList>,
     /// The CAs of the port and of its keyspaces.
     cas: Vec<CertificateDer<'static>>,
+    /// The CAs whose list is unusable.
+    pub(super) unknown: Vec<CertificateDer<'static>>,
 }
 
 #[derive(Debug)]

@@ -1,53 +1,89 @@
-//! Reads the revocation lists that a port shares with the rest of the node: those of the other port, and of all
-//! keyspaces.
+//! Reads the revocation lists of a whole node for one of its ports: those of both ports, and of all keyspaces.
 //!
-//! An unusable file is reported by the port or keyspace that it was installed for. Here its last usable content stays
-//! in effect, so that a failed copy neither readmits a client nor rejects the clients of others. If a keyspace's list
-//! has had no usable content since the start, no keyspace trusts its CAs. The ports still do, because one tenant's file
-//! must not lock out the administrators.
+//! While a list is unusable, the revocations of its CA are unknown, so no port and no keyspace trusts that CA.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, slice};
 
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
-use settings::{CredentialDirectory, PortTlsSettings};
+use settings::{ClientCa, CredentialDirectory, PortTlsSettings};
 use transport::trust::TrustedCas;
 use transport::trust_file::{RevocationList, TrustFile};
 
+use super::client_verifier::{is_signed_by, parse_certificate};
 use super::revocations::have_same_key;
 use super::tenants;
 
-/// The files whose lists a port shares.
+/// The files whose lists apply to a port.
 pub(super) struct SharedLists {
-    other_port: Vec<PathBuf>,
+    /// The port's own certificate.
+    certificate: PathBuf,
+    ports: Vec<ClientCa>,
     directory: Option<CredentialDirectory>,
     loaded: Mutex<BTreeMap<PathBuf, LoadedFile>>,
 }
 
+/// The last usable content of a file.
 #[derive(Default)]
 struct LoadedFile {
     content: Vec<u8>,
     certificates: Vec<CertificateDer<'static>>,
     lists: Vec<Arc<RevocationList>>,
+    /// The number of reads that have failed since then.
+    failures: u8,
+}
+
+impl LoadedFile {
+    /// Loads the result of a read. `is_list` tells whether the file must have a revocation list.
+    fn update(&mut self, content: Option<Vec<u8>>, is_list: bool) {
+        self.failures = self.failures.saturating_add(1);
+        let Some(content) = content.filter(|content| !content.is_empty()) else {
+            return;
+        };
+
+        if content == self.content {
+            self.failures = 0;
+        } else if let Ok(file) = TrustFile::parse(&content)
+            && (!file.lists.is_empty() || !is_list && !file.certificates.is_empty())
+        {
+            *self = LoadedFile {
+                content,
+                certificates: file.certificates,
+                lists: file.lists.into_iter().map(Arc::new).collect(),
+                failures: 0,
+            };
+        }
+    }
+
+    /// Returns whether the file should have revocations that cannot be read. A loaded list outlasts one failure, because
+    /// that read may have met a copy in progress.
+    fn has_unusable_list(&self, is_list: bool) -> bool {
+        if self.lists.is_empty() {
+            is_list
+        } else {
+            self.failures > 1
+        }
+    }
 }
 
 /// What those files say at one point in time.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct SharedRevocations {
     pub(super) lists: Vec<Arc<RevocationList>>,
-    /// The CAs whose revocations are unknown, each with the path of its unusable list.
-    unknown: Vec<(PathBuf, CertificateDer<'static>)>,
+    /// The CAs whose revocations are unknown, by the path of their unusable list.
+    pub(super) unknown: BTreeMap<PathBuf, Vec<CertificateDer<'static>>>,
 }
 
 impl SharedRevocations {
-    /// Removes the CAs whose revocations are unknown. Fails with the reason if no other one remains.
-    pub(super) fn exclude_unknown(&self, mut cas: TrustedCas) -> Result<TrustedCas, String> {
+    /// Fails with the reason if the revocations of all these CAs are unknown.
+    pub(super) fn require_known(&self, cas: TrustedCas) -> Result<TrustedCas, String> {
+        let mut known = Vec::from_iter(&cas.current);
         for (list, unknown) in &self.unknown {
-            cas.current.retain(|ca| !have_same_key(ca, unknown));
-            if cas.current.is_empty() {
+            known.retain(|ca| !unknown.iter().any(|unknown| have_same_key(ca, unknown)));
+            if known.is_empty() {
                 return Err(format!(
                     "the revocation list of its CA, {}, is unusable",
                     list.display()
@@ -61,12 +97,9 @@ impl SharedRevocations {
 impl SharedLists {
     pub(super) fn new(files: &PortTlsSettings) -> SharedLists {
         let other = &files.other_port;
-        let other_port = other
-            .client_ca
-            .iter()
-            .flat_map(|ca| ca.crl_file.iter().chain([&ca.file]));
         SharedLists {
-            other_port: other_port.cloned().collect(),
+            certificate: files.certificate.clone(),
+            ports: files.client_ca.iter().chain(&other.client_ca).cloned().collect(),
             directory: files.keyspace_ca_dir.clone().or_else(|| other.keyspace_ca_dir.clone()),
             loaded: Mutex::default(),
         }
@@ -76,7 +109,8 @@ impl SharedLists {
     pub(super) fn read(&self) -> SharedRevocations {
         let mut loaded = self.loaded.lock();
         // Each file by its configured path, with the path at which the node can read it.
-        let mut files = BTreeMap::from_iter(self.other_port.iter().map(|path| (path.clone(), path.clone())));
+        let of_ports = self.ports.iter().flat_map(|ca| ca.crl_file.iter().chain([&ca.file]));
+        let mut files = BTreeMap::from_iter(of_ports.map(|path| (path.clone(), path.clone())));
         let mut is_complete = true;
         if let Some(directory) = &self.directory {
             let listed = tenants::files(directory);
@@ -91,34 +125,62 @@ impl SharedLists {
 
         for (path, readable) in files {
             let is_list = self.find_ca_file(&path).is_some();
-            let (last, content) = (loaded.entry(path).or_default(), fs::read(readable));
-            if let Some(content) = content.ok().filter(|content| *content != last.content)
-                && let Ok(file) = TrustFile::parse(&content)
-                && (!file.lists.is_empty() || !is_list && !file.certificates.is_empty())
-            {
-                *last = LoadedFile {
-                    content,
-                    certificates: file.certificates,
-                    lists: file.lists.into_iter().map(Arc::new).collect(),
-                };
-            }
+            loaded.entry(path).or_default().update(fs::read(readable).ok(), is_list);
         }
 
         let mut shared = SharedRevocations::default();
         for (path, file) in loaded.iter() {
             shared.lists.extend(file.lists.iter().cloned());
-            if file.lists.is_empty()
-                && let Some(cas) = self.find_ca_file(path).and_then(|path| loaded.get(&path))
-            {
-                let cas = cas.certificates.iter();
-                shared.unknown.extend(cas.map(|ca| (path.clone(), ca.clone())));
+
+            let ca_file = self.find_ca_file(path);
+            if file.has_unusable_list(ca_file.is_some()) {
+                let beside = loaded.get(ca_file.as_ref().unwrap_or(path));
+                let cas = self.find_cas(file, beside.map_or(&[], |file| &file.certificates), &loaded);
+                if !cas.is_empty() {
+                    shared.unknown.insert(path.clone(), cas);
+                }
             }
         }
         shared
     }
 
-    /// Returns the path of the keyspace's CA file, if `list` is that of a keyspace's revocation list.
+    /// Returns the CAs to which an unusable list belongs. `beside` are those in the CA file that it was installed with.
+    fn find_cas(
+        &self,
+        list: &LoadedFile,
+        beside: &[CertificateDer<'static>],
+        loaded: &BTreeMap<PathBuf, LoadedFile>,
+    ) -> Vec<CertificateDer<'static>> {
+        // During a rotation, the new key also signs the revocations of the old one, which has the same name.
+        let is_signer = |der: &&CertificateDer<'static>| {
+            parse_certificate(der).is_ok_and(|ca| {
+                let mut named = list.lists.iter().filter(|list| list.has_issuer(ca.subject()));
+                named.any(|list| beside.contains(der) || list.may_be_signed_by(&ca))
+            })
+        };
+        let all = loaded.values().flat_map(|file| &file.certificates);
+        let signers = Vec::from_iter(all.filter(is_signer).cloned());
+        if !signers.is_empty() {
+            return signers;
+        }
+
+        // A tenant's file may also have the cluster's CA, for the administrators. The list is then that of the others.
+        let own = fs::read(&self.certificate).ok();
+        let own = own.and_then(|own| TrustFile::parse(&own).ok()).unwrap_or_default();
+        let is_own_issuer = |ca: &CertificateDer<'_>| {
+            let mut chain = own.certificates.iter().flat_map(parse_certificate);
+            chain.any(|certificate| is_signed_by(&certificate, slice::from_ref(ca)))
+        };
+        let others = Vec::from_iter(beside.iter().filter(|ca| !is_own_issuer(ca)).cloned());
+        if others.is_empty() { beside.to_vec() } else { others }
+    }
+
+    /// Returns the path of the port's or keyspace's CA file, if `list` is that of its revocation list.
     fn find_ca_file(&self, list: &Path) -> Option<PathBuf> {
+        if let Some(port) = self.ports.iter().find(|ca| ca.crl_file.as_deref() == Some(list)) {
+            return Some(port.file.clone());
+        }
+
         let file = list.strip_prefix(&self.directory.as_ref()?.path).ok()?.to_str()?;
         let (keyspace, _) = file.split_once('.')?;
         tenants::is_list_name(file).then(|| list.with_file_name(keyspace.to_ascii_lowercase() + ".pem"))

@@ -2,7 +2,8 @@
 //! and `orders.crl` is an optional revocation list of that CA.
 //!
 //! The port rejects all clients of a keyspace whose file is unreadable or misnamed, or is missing although the keyspace
-//! is in the [local list](super::tenant_list). The file `orders.none` takes `orders` off that list.
+//! is in the [local list](super::tenant_list). The file `orders.none` takes `orders` off that list. A revocation list
+//! without a CA file is no misnamed CA file, and closes no keyspace.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -105,15 +106,15 @@ impl KeyspaceCaDirectory {
                 self.list.set(name, true);
             } else if files.contains_key(&right) || is_ca_removed(name) {
                 continue;
-            } else if is_keyspace && name != DEFAULT {
+            } else if is_keyspace && name != DEFAULT && !is_list_name(file) {
                 let reason = format!("{shown} is not named {right}");
                 found
                     .by_keyspace
                     .insert(name.to_owned(), Err(missing_ca_message(name, &reason)));
             }
-            if is_list_name(file) && (name == DEFAULT || !is_keyspace) {
+            if is_list_name(file) {
                 found.warnings.push(format!(
-                    "{shown} has no {right} beside it. Give it the name of a keyspace that trusts its CA, add it to \
+                    "{shown} has no {right} beside it. Give it the name of a keyspace that has its CA, add it to \
                      client_crl_file, or remove it if nothing trusts that CA"
                 ));
             } else if name == DEFAULT {

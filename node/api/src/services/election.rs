@@ -15,7 +15,7 @@ use storage::machine::{Op, Put, Revision, Txn};
 use tonic::{Request, Response, Status};
 
 use super::convert::key_value;
-use super::lock_acquisition::follows_redirects;
+use super::lock_acquisition::Waiter;
 use super::lock_queue::created_at;
 use super::open_stream::needs_leader;
 use crate::Api;
@@ -25,9 +25,9 @@ type LeaderStream = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + 
 #[tonic::async_trait]
 impl Election for Api {
     async fn campaign(&self, request: Request<CampaignRequest>) -> Result<Response<CampaignResponse>, Status> {
-        let follows_redirects = follows_redirects(request.metadata());
+        let waiter = Waiter::new(self, &request, &request.get_ref().name);
         let (timeout, CampaignRequest { name, lease, value }) = self.admit(request)?;
-        let acquired = self.acquire(&name, lease, Some(&value), follows_redirects, timeout);
+        let acquired = self.acquire(&name, lease, Some(&value), waiter, timeout);
         let Some((place, revision)) = acquired.await? else {
             return Err(Status::unknown("election: session is expired"));
         };

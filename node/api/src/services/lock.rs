@@ -5,15 +5,15 @@ use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use storage::machine::DeleteRange;
 use tonic::{Request, Response, Status};
 
-use super::lock_acquisition::follows_redirects;
+use super::lock_acquisition::Waiter;
 use crate::Api;
 
 #[tonic::async_trait]
 impl Lock for Api {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
-        let follows_redirects = follows_redirects(request.metadata());
+        let waiter = Waiter::new(self, &request, &request.get_ref().name);
         let (timeout, LockRequest { name, lease }) = self.admit(request)?;
-        let Some((place, revision)) = self.acquire(&name, lease, None, follows_redirects, timeout).await? else {
+        let Some((place, revision)) = self.acquire(&name, lease, None, waiter, timeout).await? else {
             return Err(Status::unknown("mutex: session is expired"));
         };
         Ok(Response::new(LockResponse {

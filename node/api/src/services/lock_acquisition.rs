@@ -8,23 +8,38 @@
 //!
 //! A call that repeats an earlier one therefore continues with the same key and place in the queue. So a node that
 //! stops serving leaves the key of a waiting call, and [redirects](redirect) the call, if its client will repeat it.
+//!
+//! A call that has waited is authorized again when it becomes the first. The local users suffice for that: this node has
+//! applied the deletion of the last predecessor, and so every change of permissions before it.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use storage::machine::{Compare, CompareTarget, KvError, Op, Put, Revision, Txn};
-use tonic::metadata::MetadataMap;
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status};
 
+use super::auth::StreamAuth;
 use super::lock_queue::{LockEntry, created_at};
 use crate::Api;
 use crate::error::{is_kv_error, is_redirect, redirect, without_redirect};
 use crate::headers::GO_CLIENT_HEADER;
 
-/// Returns whether the client repeats a redirected call by itself. The key of any other client must leave the queue,
-/// because it would get the lock without its client's knowledge.
-pub(super) fn follows_redirects(metadata: &MetadataMap) -> bool {
-    metadata.contains_key(GO_CLIENT_HEADER)
+/// The client of a call that waits in a queue.
+pub(super) struct Waiter {
+    /// Whether the client repeats a redirected call by itself. The key of any other client must leave the queue,
+    /// because it would get the lock without its client's knowledge.
+    follows_redirects: bool,
+    auth: StreamAuth,
+}
+
+impl Waiter {
+    /// Returns the client that has sent `request` for the queue `name`.
+    pub(super) fn new<M>(api: &Api, request: &Request<M>, name: &Bytes) -> Waiter {
+        Waiter {
+            follows_redirects: request.metadata().contains_key(GO_CLIENT_HEADER),
+            auth: api.stream_auth_for_waiter(request, name),
+        }
+    }
 }
 
 /// Redirects a call whose local read or watch has ended because this node no longer serves.
@@ -47,16 +62,19 @@ enum WaitOutcome {
 impl Api {
     /// Joins the queue `name`, and waits until no earlier entry is left. Returns the entry and the store's revision, or
     /// `None` if the entry was deleted. Without a `value`, an existing entry keeps its own.
-    pub(crate) async fn acquire(
+    pub(super) async fn acquire(
         &self,
         name: &Bytes,
         lease: i64,
         value: Option<&Bytes>,
-        follows_redirects: bool,
+        mut waiter: Waiter,
         timeout: Duration,
     ) -> Result<Option<(LockEntry, Revision)>, Status> {
+        // A token that is accepted now does not expire during the wait.
+        waiter.auth.check()?;
+
         // Each call without a lease gets a new one, and so a new key.
-        let is_repeatable = follows_redirects && lease != 0;
+        let is_repeatable = waiter.follows_redirects && lease != 0;
         loop {
             let entry = self
                 .enqueue(name, lease, value.cloned().unwrap_or_default(), timeout)
@@ -67,7 +85,10 @@ impl Api {
                 mod_revision: None,
             };
 
-            match self.wait_until_first(&mut cleanup, value, timeout).await {
+            match self
+                .wait_until_first(&mut cleanup, &mut waiter.auth, value, timeout)
+                .await
+            {
                 Ok(WaitOutcome::First(revision)) => return Ok(Some((entry.clone(), revision))),
                 Ok(WaitOutcome::Deleted) => return Ok(None),
                 Ok(WaitOutcome::NotTakenOver) => {}
@@ -84,6 +105,7 @@ impl Api {
     async fn wait_until_first(
         &self,
         cleanup: &mut DequeueGuard<'_>,
+        auth: &mut StreamAuth,
         value: Option<&Bytes>,
         timeout: Duration,
     ) -> Result<WaitOutcome, Status> {
@@ -106,7 +128,18 @@ impl Api {
             }
             self.read_entry(entry).await
         };
-        let acquired = match wait.await.map_err(redirect_if_unavailable)? {
+        let first = wait.await.map_err(redirect_if_unavailable)?;
+
+        // A version without a predecessor has held the lock since it was written, and the log has authorized that write.
+        if let Err(denial) = auth.check()
+            && let Some(version) = written
+            && self.may_be_cleaned_up(entry, version).await?
+        {
+            cleanup.mod_revision = written;
+            return Err(redirect_if_unavailable(denial));
+        }
+
+        let acquired = match first {
             (Some(own), _)
                 if Some(own.mod_revision) != written && self.may_be_cleaned_up(entry, own.mod_revision).await? =>
             {
@@ -153,7 +186,7 @@ impl Api {
     }
 }
 
-/// Removes a queue entry when dropped, to clean up after a client that disconnected while waiting.
+/// Removes a queue entry when dropped, to clean up after a waiting client that has disconnected or lost its permission.
 struct DequeueGuard<'a> {
     api: &'a Api,
     entry: &'a LockEntry,

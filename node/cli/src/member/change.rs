@@ -75,8 +75,8 @@ pub(super) fn set_role_and_remove(
         for Member { node, .. } in &removed {
             // Programs read the last line of standard output.
             eprintln!(
-                "the certificate of node {node} stays valid, so its holder can connect and join again. Unless you \
-                 will reuse it: synod member revoke {node}"
+                "node {node} cannot join again until `synod member allow {node}`. If others can get its key: synod \
+                 member revoke {node}"
             );
         }
     }

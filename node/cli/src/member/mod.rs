@@ -49,7 +49,7 @@ enum Command {
     Revoke(revocation::RevokeArgs),
     /// Lists the nodes whose certificates are revoked
     Revoked(revocation::RevokedArgs),
-    /// Accepts the certificates of a revoked node again
+    /// Lets a removed or revoked node join again
     Allow(revocation::AllowArgs),
     /// Replaces a node that has lost its disk, under the same number, and writes its new join document
     Replace(ReplaceArgs),

@@ -44,7 +44,11 @@ pub(super) struct RevokeArgs {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Example, to give the number of a revoked node to a new one:
+Examples:
+  # a removed node returns with an empty disk
+  synod member allow 6
+
+  # a new node gets the number of a revoked one
   synod member allow 6 --issued-since certs/node-6.pem")]
 pub(super) struct AllowArgs {
     /// The node's number, or the name of a member
@@ -130,7 +134,7 @@ fn change(options: &ChangeOptions, node: NodeId, request: RevocationRequest) -> 
         AdminClient::new(&options.common.admin, &options.credentials).send(&calls::change_revocation(&request))?;
     let text = match revoked.iter().find(|entry| entry.node == node) {
         Some(entry) => format!("node {node}: {} are revoked", describe(entry)),
-        None => format!("node {node}: no certificate is revoked"),
+        None => format!("node {node}: no certificate is revoked, and it may join"),
     };
     print_result(text, json!(revoked));
     Ok(())

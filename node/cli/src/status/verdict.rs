@@ -54,17 +54,24 @@ fn describe_diverged(verdict: &Verdict) -> impl Iterator<Item = String> {
     })
 }
 
-/// Returns a line for each keyspace whose clients some replicas reject.
+/// Returns a line for each keyspace whose clients some replicas reject, and for each unusable revocation list.
 fn describe_closed(verdict: &Verdict) -> impl Iterator<Item = String> {
     let closed = verdict.keyspaces.iter().filter(|it| !it.closed_on.is_empty());
-    closed.map(|keyspace| {
+    let keyspaces = closed.map(|keyspace| {
         format!(
             "ALL CLIENTS of {} ARE REJECTED on {}: its CA or revocation list is missing or unusable. \
              Run: synod certs status",
             keyspace.name,
             keyspace.closed_on.join(", ")
         )
-    })
+    });
+    keyspaces.chain(verdict.unusable_lists.iter().map(|list| {
+        format!(
+            "UNUSABLE REVOCATION LIST on {}: {}. The clients of its CA are rejected until you install it again",
+            list.nodes.join(", "),
+            list.file
+        )
+    }))
 }
 
 /// Returns a line on the data from before recoveries, if members keep any.

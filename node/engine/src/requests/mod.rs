@@ -24,6 +24,7 @@ mod change_filter;
 mod change_lock;
 mod error;
 mod readiness;
+mod removals;
 mod request;
 mod transfer;
 mod waiters;
@@ -55,6 +56,7 @@ pub use waiters::{CoreResponse, PendingRequests};
 use base::clock::Clock;
 use status::NodeStatus;
 
+use crate::current_state::StateHandle;
 use crate::usage::traffic::TrafficSampler;
 
 /// How long a request keeps waiting after the core's deadline. This gives the core time to report its own error, which
@@ -78,6 +80,8 @@ struct RequestHandleInner {
     early: Semaphore,
     status: watch::Sender<Arc<NodeStatus>>,
     change_filter: OnceLock<ChangeFilter>,
+    /// The state that has the records of removed members, if this is the log of `default`.
+    removal_records: OnceLock<Arc<StateHandle>>,
     assessor: OnceLock<AssessorLink>,
     traffic: Arc<TrafficSampler>,
 }
@@ -170,6 +174,7 @@ pub fn open(clock: Clock, capacity: usize, status: NodeStatus) -> (RequestHandle
         early: Semaphore::new(capacity),
         status,
         change_filter: OnceLock::new(),
+        removal_records: OnceLock::new(),
         assessor: OnceLock::new(),
         traffic: Arc::default(),
     });
@@ -255,6 +260,7 @@ impl RequestHandle {
         if let Some(filter) = self.shared.change_filter.get() {
             filter.check(self, &configuration, timeout).await?;
         }
+        let timeout = self.record_removals(&configuration, timeout).await?;
         self.call(ReconfigureRequest(configuration, waivers), self.deadlines(timeout))
             .await
     }

@@ -47,7 +47,8 @@ impl RevocationAdmin {
     /// Returns the revocations that this node has applied.
     pub(crate) fn list(&self) -> Result<Vec<RevokedNode>, RevocationRequestError> {
         let records = self.logs.state.access().ok_or(RequestError::StateIncomplete)?;
-        let nodes = records.revoked_nodes.iter().map(|(node, record)| RevokedNode {
+        let revoked = (records.revoked_nodes.iter()).filter(|(_, record)| record.covers_certificates());
+        let nodes = revoked.map(|(node, record)| RevokedNode {
             node: *node,
             revoked_at: record.revoked_at,
             issued_before: Some(record.issued_before).filter(|time| *time != ALL_CERTIFICATES),
@@ -128,7 +129,9 @@ fn plan(request: RevocationRequest, records: &AccessRecords, now: i64) -> Option
         RevocationRequest::Allow { node, issued_since } => {
             let present = records.revoked_nodes.get(&node)?;
             match issued_since {
-                Some(limit) => (limit < present.issued_before).then(|| set(node, present.revoked_at, limit)),
+                // U12: a node that is not a member needs a certificate from `revoked_at` or later.
+                Some(limit) => (limit < present.issued_before.max(present.revoked_at))
+                    .then(|| set(node, present.revoked_at.min(limit), present.issued_before.min(limit))),
                 None => Some(AccessCommand::AllowNode { node }),
             }
         }
@@ -172,5 +175,16 @@ mod tests {
         ] {
             assert_eq!(plan(request, &records, 7), expected, "{request:?}");
         }
+
+        // A certificate from before a removal is allowed to join.
+        records
+            .revoked_nodes
+            .insert(node, record(NodeRevocation::NO_CERTIFICATES));
+        let revocation = NodeRevocation {
+            revoked_at: 5,
+            issued_before: NodeRevocation::NO_CERTIFICATES,
+        };
+        let expected = AccessCommand::RevokeNode { node, revocation };
+        assert_eq!(plan(allow(Some(5)), &records, 9), Some(expected));
     }
 }

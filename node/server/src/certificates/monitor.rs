@@ -1,4 +1,4 @@
-//! Reports expiring certificates to the log, the metrics and the other members.
+//! Reports expiring certificates to the log, the metrics and the other members, and unusable files to those members.
 //!
 //! It judges the certificates that are loaded, not their files, because a node may have rejected renewed files.
 
@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use api::listen::PortTls;
 use base::clock::unix_time;
 use control::verdict::{CertificateInfo, CertificateKind, ExpiryLevel, TlsReport};
 use engine::metrics::RenewalMetrics;
@@ -22,6 +23,9 @@ use crate::cluster_logs::ClusterLogs;
 
 /// How often the log repeats a warning.
 const LOG_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// A report names at most this many unusable revocation lists.
+const MAX_REPORTED_LISTS: usize = 32;
 
 /// When each current warning was last logged, by the certificate's kind, name and level.
 type LoggedWarnings = BTreeMap<(CertificateKind, String, ExpiryLevel), Instant>;
@@ -68,6 +72,10 @@ impl ExpiryMonitor {
             report.closed_logs = replicas
                 .filter(|open| open.clients.lacks_client_ca())
                 .map(|open| open.requests.status().cluster_id)
+                .collect();
+            let lists = self.sources.ports.iter().flatten().flat_map(PortTls::unusable_lists);
+            report.unusable_lists = (lists.take(MAX_REPORTED_LISTS))
+                .map(|path| path.display().to_string())
                 .collect();
             logged = log_warnings(&report, &logged, now);
             self.logs.tls_reports.insert(self.logs.me, report.clone());

@@ -6,7 +6,9 @@ use std::time::Duration;
 use base::audit::{Actor, Event, Outcome};
 use base::clock::Clock;
 use control::join::{self, Admission, JoinError, JoinRequest, MemberHistory};
+use control::node_access::{RejoinError, check_rejoin};
 use control::permits::may_hold;
+use control::view::ClusterView;
 use engine::requests::RequestError;
 use parking_lot::{Mutex, MutexGuard};
 use paxos::RiskWaivers;
@@ -44,6 +46,8 @@ enum JoinRequestError {
     #[error("the certificate of node {0} is revoked: see `synod member revoked`")]
     Revoked(NodeId),
     #[error(transparent)]
+    Removed(RejoinError),
+    #[error(transparent)]
     Refused(#[from] JoinError),
     #[error("the leaders have not answered in time")]
     Timeout,
@@ -56,7 +60,8 @@ impl From<JoinRequestError> for CallResponse {
         let is_retryable = match &error {
             JoinRequestError::WrongCertificate { .. }
             | JoinRequestError::HostNameTaken(_)
-            | JoinRequestError::Revoked(_) => false,
+            | JoinRequestError::Revoked(_)
+            | JoinRequestError::Removed(_) => false,
             JoinRequestError::Refused(error) => error.is_retryable(),
             JoinRequestError::Timeout | JoinRequestError::Change(_) => true,
         };
@@ -124,6 +129,25 @@ impl JoinHandler {
         }
     }
 
+    /// U8, U12: returns the reason why the holder of `certificate` may not join. This node may have lagged when it
+    /// accepted the connection. The `view` has made it catch up.
+    fn find_denial(
+        &self,
+        view: &ClusterView,
+        certificate: &NodeCertificate,
+    ) -> Result<Option<JoinRequestError>, JoinError> {
+        let node = certificate.identity.node;
+        let revoked = revoked_nodes::read(&self.logs.state, &certificate.identity.cluster);
+        if revoked.ok_or(JoinError::Starting)?.contains(certificate) {
+            return Ok(Some(JoinRequestError::Revoked(node)));
+        }
+
+        let members = view.default.newest().ok_or(JoinError::Starting)?.members();
+        let records = self.logs.state.access().ok_or(JoinError::Starting)?;
+        let checked = check_rejoin(&records, members, node, certificate.issued_at);
+        Ok(checked.err().map(JoinRequestError::Removed))
+    }
+
     async fn change_members(
         &self,
         certificate: &NodeCertificate,
@@ -135,10 +159,7 @@ impl JoinHandler {
         let view = self.logs.view_of(|row| may_hold(row, node)).await;
         let view = view.map_err(|_incomplete| JoinError::Starting)?;
         let event = Event::new("member.join", peer).target(&name);
-        // U8: this node may have lagged when it accepted the connection. The view has made it catch up.
-        let revoked = revoked_nodes::read(&self.logs.state, &certificate.identity.cluster);
-        if revoked.ok_or(JoinError::Starting)?.contains(certificate) {
-            let error = JoinRequestError::Revoked(node);
+        if let Some(error) = self.find_denial(&view, certificate)? {
             event.reason(&error).record(Outcome::Denied);
             return Err(error);
         }

@@ -120,3 +120,28 @@ async fn watches_end_when_their_certificate_expires_or_is_revoked_and_others_con
     let is_audited = async || cluster.members[0].read_log().lines().any(is_denial).then_some(());
     cluster.until("the rejected handshake is audited", is_audited).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_port_rejects_the_clients_of_a_ca_while_its_own_list_is_unusable() {
+    let mut cluster = Cluster::prepare_with(1, "majority", &[], SETTINGS);
+    let certs = cluster.directory.path().join("certs");
+    issue_for_seconds(&certs, &identity(1), 3600);
+    fs::write(certs.join("crl"), make_crl(&certs, 99)).expect("written");
+    cluster.bootstrap().await;
+    let watch = open(&cluster, 6, 3600, WATCH).await;
+
+    let list = make_crl(&certs, 6);
+    fs::write(certs.join("crl"), &list[..list.len() / 2]).expect("written");
+    let _ = closed(watch).await;
+    let rejected = closed(connect(&cluster, 6, 3600).await).await;
+    rejected.expect_err("the list may revoke it");
+    run_until(&cluster, &["status"], "UNUSABLE REVOCATION LIST on n1").await;
+
+    fs::write(certs.join("crl"), list).expect("written");
+    let is_cleared = async || {
+        let page = cluster.members[0].get("/v1/certificates").await?;
+        (!page.contains("unusable")).then_some(())
+    };
+    cluster.until("the list is loaded", is_cleared).await;
+    open(&cluster, 7, 3600, PUT).await;
+}

@@ -11,6 +11,7 @@ use tonic::Status;
 use super::raw_client::{CallOutcome, Protocol, RawClient, tls_client_config, with_tls};
 use super::retry_until_ok;
 use crate::support::admin::{output_text, run_failing, run_ok, run_until, synod, words};
+use crate::support::certificates::make_crl;
 use crate::support::{Cluster, free_port};
 
 /// A node, a client certified by the cluster's CA, and a client certified by the tenant's CA.
@@ -198,6 +199,23 @@ async fn a_tenant_ca_opens_no_other_keyspace_and_its_loss_opens_none() {
         let is_audited = async || scene.cluster.members[0].read_log().lines().any(is_drop).then_some(());
         scene.cluster.until("the change is audited", is_audited).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leftover_list_does_not_close_a_keyspace_that_returns_to_the_shared_ca() {
+    let scene = start().await;
+    let directory = scene.cluster.directory.path();
+    let file = |name: &str| directory.join("tenants").join(name);
+    scene.await_served("orders", TENANT_CLIENT_ONLY).await;
+    scene.cluster.await_message(0, "keyspace.require_ca").await;
+
+    let list = make_crl(&directory.join("tenant"), 99);
+    fs::write(file("orders.crl"), list).expect("written");
+    fs::remove_file(file("orders.pem")).expect("removed");
+    scene.await_served("orders", NO_CLIENT).await;
+    run_until(&scene.cluster, &words("keyspace client-ca orders --shared"), "does not").await;
+    scene.await_served("orders", CLUSTER_CLIENT_ONLY).await;
+    scene.cluster.await_message(0, "orders.crl has no orders.pem").await;
 }
 
 /// U11.

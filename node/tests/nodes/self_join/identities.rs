@@ -116,10 +116,11 @@ async fn a_replaced_process_that_wakes_up_disconnects() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_demotion_outlasts_a_lost_disk_and_a_member_that_was_removed_votes_again() {
+async fn a_demotion_outlasts_a_lost_disk_and_a_removed_member_that_is_allowed_votes_again() {
     let mut cluster = running_cluster().await;
     let accept = ["--accept-risk=one-node-stops"];
     run_ok(&cluster, &[&["member", "remove", "n3"], &accept[..]].concat()).await;
+    run_ok(&cluster, &["member", "allow", "3"]).await;
     wipe(&mut cluster.members[2]);
     cluster.members[2].start(false);
     await_voter(&cluster, 3, 2).await;

@@ -1,12 +1,48 @@
-//! `synod member revoke` and `allow`.
+//! Removed and revoked nodes, and `synod member allow`.
 
+use proto::etcdserverpb::cluster_client::ClusterClient;
+use proto::etcdserverpb::{MemberListRequest, MemberRemoveRequest};
 use quorum::NodeId;
 use transport::Identity;
 
-use super::{SELF_JOIN_SETTINGS, await_voter, eventually, lose_disk};
+use super::{SELF_JOIN_SETTINGS, await_voter, eventually, lose_disk, status_in};
 use crate::support::Cluster;
-use crate::support::admin::{run_failing, run_until, synod};
+use crate::support::admin::{run_failing, run_ok, run_until, synod};
 use crate::support::certificates::issue_for_seconds;
+
+/// U12. etcd's call stands for every way to remove a node without `synod member remove`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_node_joins_again_only_once_it_is_allowed() {
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], SELF_JOIN_SETTINGS);
+    cluster.bootstrap().await;
+    let create = ["keyspace", "create", "orders", "--home=region-1"];
+    run_until(&cluster, &create, "is led from").await;
+
+    let client = ClusterClient::new(cluster.members[0].connect().await);
+    eventually(&cluster, "the node is removed", async || {
+        let Ok(list) = client.clone().member_list(MemberListRequest::default()).await else {
+            return false;
+        };
+        let members = list.into_inner().members;
+        let Some(third) = members.iter().find(|member| member.name == "n3") else {
+            return true;
+        };
+        let removal = MemberRemoveRequest { id: third.id };
+        client.clone().member_remove(removal).await.is_ok()
+    })
+    .await;
+    cluster.await_message(2, "can be shut down").await;
+    run_until(&cluster, &["member", "revoked"], "no certificate is revoked").await;
+
+    lose_disk(&mut cluster, false);
+    cluster.await_message(2, "synod member allow 3").await;
+    cluster.members[2].kill();
+    assert!(status_in(&cluster.members[0], "").await.member(NodeId(3)).is_none());
+
+    run_ok(&cluster, &["member", "allow", "3"]).await;
+    cluster.members[2].start(false);
+    await_voter(&cluster, 3, 2).await;
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revoked_node_joins_again_only_with_a_newer_certificate_that_was_allowed() {

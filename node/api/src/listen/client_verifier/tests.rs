@@ -313,6 +313,26 @@ fn a_revoked_ca_revokes_all_certificates_below_it() {
 }
 
 #[test]
+fn nothing_below_a_ca_with_an_unusable_list_is_accepted() {
+    let [root, other] = ["root", "other"].map(|name| TestCertificate::new(name, CA, None));
+    let middle = TestCertificate::new("middle", CA, Some(&root));
+    let [client, sibling, stranger] =
+        [&middle, &root, &other].map(|ca| TestCertificate::new("client", IsCa::NoCa, Some(ca)));
+    let is_accepted = |chain: &[&TestCertificate], trusted: &TestCertificate, unknown: &TestCertificate| {
+        let mut revocations = Revocations::default();
+        revocations.unknown.push(unknown.certificate.clone());
+        verify_with(chain, &[trusted, &other], revocations).is_ok()
+    };
+
+    for unknown in [&root, &middle] {
+        assert!(!is_accepted(&[&client, &middle], &root, unknown));
+        assert!(!is_accepted(&[&client], &middle, unknown));
+        assert!(is_accepted(&[&stranger], &root, unknown));
+    }
+    assert!(is_accepted(&[&sibling], &root, &middle));
+}
+
+#[test]
 fn a_list_applies_to_its_ca_wherever_it_is_installed_and_not_to_a_namesake() {
     let keyspace = |name: &str| InstalledFor::Keyspace(name.to_owned());
     let revoked = Err(CertificateError::Revoked.into());

@@ -40,6 +40,7 @@ impl TlsFileContents {
             all.add_lists(lists.clone(), &InstalledFor::Keyspace(name.clone()));
         }
         all.add_lists(self.shared.lists.clone(), &InstalledFor::Others);
+        all.unknown = self.shared.unknown.values().flatten().cloned().collect();
         Ok(all)
     }
 

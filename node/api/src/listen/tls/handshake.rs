@@ -123,6 +123,9 @@ pub(in crate::listen) fn describe_handshake_error(error: &io::Error) -> (RejectR
             CertificateError::Revoked => {
                 of_client("the client's certificate or its CA certificate was revoked (client_crl_file, or NAME.crl)")
             }
+            CertificateError::UnknownRevocationStatus => {
+                of_client("the revocation list of the client's CA is unusable (client_crl_file, or NAME.crl)")
+            }
             CertificateError::UnknownIssuer => {
                 of_client("the client's certificate was issued by a CA that this port does not trust (trusted_ca_file)")
             }

@@ -11,7 +11,7 @@ mod reload;
 mod server_configs;
 
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use base::clock::unix_time;
@@ -150,6 +150,12 @@ impl PortTls {
         configs.describe_closed().chain(unused).collect()
     }
 
+    /// Returns the files with an unusable revocation list, whose CA this node therefore does not trust.
+    #[must_use]
+    pub fn unusable_lists(&self) -> Vec<PathBuf> {
+        self.configs.borrow().contents.shared.unknown.keys().cloned().collect()
+    }
+
     pub(super) fn has_waiver(&self, keyspace: &str) -> bool {
         self.configs.borrow().contents.keyspaces.waived.contains(keyspace)
     }
@@ -175,6 +181,7 @@ impl PortTls {
             errors: configs
                 .describe_closed()
                 .chain(contents.keyspaces.errors)
+                .chain(configs.describe_distrusted())
                 .chain(stale)
                 .collect(),
             chain: contents.certificate,

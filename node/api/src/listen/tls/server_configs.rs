@@ -47,6 +47,16 @@ impl ServerConfigs {
         })
     }
 
+    /// Describes each unusable list whose CA is known.
+    pub(super) fn describe_distrusted(&self) -> impl Iterator<Item = String> {
+        self.contents.shared.unknown.keys().map(|list| {
+            format!(
+                "the revocation list in {} is unusable, so the clients of its CA are rejected",
+                list.display()
+            )
+        })
+    }
+
     /// Verifies a connected client as if it connected now. `keyspace` is the one that its port or server name selects.
     pub(super) fn verify(
         &self,
@@ -115,7 +125,7 @@ pub(super) fn build_configs(
         let verifier = file.and_then(|cas| {
             let cas = cas.and_then(TrustedCas::require_current);
             let describe = |error: PemError| format!("{name}.pem: {error}");
-            let cas = content.shared.exclude_unknown(cas.map_err(describe)?)?;
+            let cas = content.shared.require_known(cas.map_err(describe)?)?;
             build_verifier(Some(name), cas, true).map_err(describe)
         });
         let config = verifier.and_then(|verifier| configure(Some(verifier)).map_err(|error| error.to_string()));

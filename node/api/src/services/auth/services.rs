@@ -314,7 +314,7 @@ pub(super) fn check_observe(asker: &Principal<'_>, name: &Bytes) -> Result<(), S
 }
 
 /// Checks read and write access to all keys of a lock or election, which is needed to join its queue.
-fn check_enqueue(asker: &Principal<'_>, name: &Bytes) -> Result<(), Status> {
+pub(super) fn check_enqueue(asker: &Principal<'_>, name: &Bytes) -> Result<(), Status> {
     let prefix = prefix(name);
     check_observe(asker, name)?;
     asker.check_access(Write, &prefix, &prefix_end(&prefix))

@@ -1,4 +1,4 @@
-//! Authorization of open streams, whose permissions may change while they are open.
+//! Authorization of open streams and of waiting calls, whose permissions may change meanwhile.
 //!
 //! After a change of users or roles, the permissions are checked again before the next message is processed or sent. A
 //! token that was valid when the stream was opened does not expire for that stream, unless its user is deleted or the
@@ -11,7 +11,7 @@ use storage::machine::auth::Access;
 use tonic::{Request, Status};
 
 use super::guard::{ClientCredentials, Principal};
-use super::services::check_observe;
+use super::services::{check_enqueue, check_observe};
 use crate::Api;
 
 type PermissionCheck = Box<dyn Fn(&Principal<'_>) -> Result<(), Status> + Send + Sync>;
@@ -83,6 +83,12 @@ impl Api {
     pub(crate) fn stream_auth_for_observer<M>(&self, request: &Request<M>, name: &Bytes) -> StreamAuth {
         let name = name.clone();
         self.stream_auth(request, move |asker| check_observe(asker, &name))
+    }
+
+    /// Returns the authorization for a call that waits in the queue of a lock or an election.
+    pub(crate) fn stream_auth_for_waiter<M>(&self, request: &Request<M>, name: &Bytes) -> StreamAuth {
+        let name = name.clone();
+        self.stream_auth(request, move |asker| check_enqueue(asker, &name))
     }
 
     /// Returns the authorization for a stream that reads a range of keys.

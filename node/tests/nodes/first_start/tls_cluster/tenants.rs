@@ -218,20 +218,24 @@ fn a_revocation_holds_wherever_its_ca_is_trusted_and_an_unusable_list_is_reporte
     };
     await_closed(json!(["orders"]));
     shop.await_output(STATUS, 1, "orders.crl: line ");
-    assert_eq!([accepts("app"), accepts("leaked")], [[true; 2], [false; 2]]);
+    until("the CA is not trusted", || (accepts("app") == [false; 2]).then_some(()));
+    assert_eq!(accepts("leaked"), [false; 2]);
+    shop.await_verdict(0, "the file is named", |verdict| {
+        let file = verdict["unusable_lists"][0]["file"].as_str();
+        file.is_some_and(|file| file.ends_with("orders.crl"))
+    });
     shop.shell("cp orders/ca.pem shop/n1/certificates/keyspaces/orders.crl");
     shop.await_output(STATUS, 1, "orders.crl: it holds no revocation list");
     assert!(!shop.put_into("copy", "orders/client-leaked"));
 
-    // After a restart, the revocations are unknown. The copy then trusts only the CA that `orders` does not have.
+    // After a restart, the list's CA is not known. It is taken to be the tenant's, although `orders` trusts two.
     drop(node);
-    shop.shell("cp orders/ca.pem shop/n1/certificates/keyspaces/orders.pem");
     shop.run("synod certs client --dir shop --name other --offline");
     let _node = shop.start(0, settings);
     until("the client of the other CA is accepted", || {
         shop.put_into("copy", "shop/ca/client-other").then_some(())
     });
-    assert!(!shop.put_into("copy", "orders/client-leaked"));
+    assert_eq!([accepts("app"), accepts("leaked")], [[false; 2]; 2]);
 
     shop.shell(install);
     until("the client is accepted again", || {

@@ -1,0 +1,129 @@
+//! U12: keeps a removed node from joining again by itself.
+//!
+//! A log keeps no retired configurations, so each removal is recorded beside the revocations, before it is proposed.
+//! The record revokes no certificate: the node must still vote until its keyspaces have followed, and connect to learn
+//! of its removal. It has no effect on a member either, so it is harmless if the removal then fails.
+
+use quorum::{Member, NodeId};
+use storage::machine::{AccessCommand, AccessRecords, NodeRevocation};
+
+/// The number of removals that are remembered. The rest of the records' capacity is left for revocations.
+const MAX_REMOVALS: usize = AccessRecords::MAX_REVOKED_NODES / 2;
+
+/// The reason why a former member is not admitted. The messages are for the log of that node.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RejoinError {
+    /// The node was removed.
+    #[error("node {0} was removed from the cluster. To let it join again: synod member allow {0}")]
+    Removed(NodeId),
+    /// Certificates of the node are also revoked, and must stay so.
+    #[error(
+        "node {0} is not a member, and its older certificates are revoked. To let it join with this one: synod member \
+         allow {0} --issued-since FILE"
+    )]
+    PartlyRevoked(NodeId),
+}
+
+/// Returns the commands that record the removal of `node` at the Unix time `now`.
+#[must_use]
+pub fn record_removal(records: &AccessRecords, node: NodeId, now: i64) -> Vec<AccessCommand> {
+    let present = records.revoked_nodes.get(&node);
+    let mut commands = Vec::new();
+
+    let removals = || (records.revoked_nodes.iter()).filter(|(_, record)| !record.covers_certificates());
+    if present.is_none() && removals().count() >= MAX_REMOVALS {
+        let oldest = removals().min_by_key(|(_, record)| record.revoked_at);
+        commands.extend(oldest.map(|(node, _)| AccessCommand::AllowNode { node: *node }));
+    }
+
+    let revocation = NodeRevocation {
+        revoked_at: present.map_or(now, |present| present.revoked_at.max(now)),
+        issued_before: present.map_or(NodeRevocation::NO_CERTIFICATES, |present| present.issued_before),
+    };
+    commands.push(AccessCommand::RevokeNode { node, revocation });
+    commands
+}
+
+/// Checks that `node` may ask for admission with a certificate that is valid from the Unix time `issued_at`.
+///
+/// # Errors
+/// Fails if the node is not one of the `members`, and its certificate is from before its removal.
+pub fn check_rejoin(
+    records: &AccessRecords,
+    members: &[Member],
+    node: NodeId,
+    issued_at: i64,
+) -> Result<(), RejoinError> {
+    let Some(record) = records.revoked_nodes.get(&node) else {
+        return Ok(());
+    };
+
+    let is_member = members.iter().any(|member| member.node == node);
+    if is_member || issued_at >= record.revoked_at {
+        Ok(())
+    } else if record.covers_certificates() {
+        Err(RejoinError::PartlyRevoked(node))
+    } else {
+        Err(RejoinError::Removed(node))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::permits::testing::member;
+
+    const NODE: NodeId = NodeId(4);
+
+    fn remove(records: &mut AccessRecords, node: NodeId, now: i64) {
+        for command in record_removal(records, node, now) {
+            match command {
+                AccessCommand::RevokeNode { node, revocation } => records.revoked_nodes.insert(node, revocation),
+                AccessCommand::AllowNode { node } => records.revoked_nodes.remove(&node),
+                other => panic!("{other:?}"),
+            };
+        }
+    }
+
+    #[test]
+    fn a_removed_node_joins_only_as_a_member_or_with_a_later_certificate() {
+        let mut records = AccessRecords::default();
+        assert_eq!(check_rejoin(&records, &[], NODE, 99), Ok(()));
+        remove(&mut records, NODE, 100);
+        assert_eq!(check_rejoin(&records, &[], NODE, 99), Err(RejoinError::Removed(NODE)));
+        assert_eq!(check_rejoin(&records, &[], NODE, 100), Ok(()));
+        assert_eq!(check_rejoin(&records, &[member(4, 'a')], NODE, 99), Ok(()));
+        assert_eq!(check_rejoin(&records, &[], NodeId(5), 99), Ok(()));
+    }
+
+    #[test]
+    fn a_removal_keeps_an_earlier_revocation() {
+        let mut records = AccessRecords::default();
+        let revocation = NodeRevocation {
+            revoked_at: 60,
+            issued_before: 50,
+        };
+        records.revoked_nodes.insert(NODE, revocation);
+        remove(&mut records, NODE, 100);
+        assert_eq!(records.revoked_nodes[&NODE].issued_before, 50);
+        assert_eq!(
+            check_rejoin(&records, &[], NODE, 70),
+            Err(RejoinError::PartlyRevoked(NODE))
+        );
+    }
+
+    #[test]
+    fn removals_displace_the_oldest_removal_and_never_a_revocation() {
+        let mut records = AccessRecords::default();
+        let revocation = NodeRevocation {
+            revoked_at: 0,
+            issued_before: 1,
+        };
+        records.revoked_nodes.insert(NodeId(1), revocation);
+        for node in (2_u64..).take(MAX_REMOVALS + 1) {
+            remove(&mut records, NodeId(node), node.cast_signed());
+        }
+        assert_eq!(records.revoked_nodes.len(), MAX_REMOVALS + 1);
+        assert!(records.revoked_nodes.keys().take(2).eq(&[NodeId(1), NodeId(3)]));
+    }
+}
