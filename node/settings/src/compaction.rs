@@ -6,7 +6,7 @@ use super::keys::{self, SettingsReader};
 use super::units;
 use super::value_error::ValueError;
 
-/// Settings of automatic compaction by the leader.
+/// Settings of automatic compaction.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct CompactionSettings {
     /// How much history to keep.

@@ -1,5 +1,7 @@
 //! Compaction in a cluster of real processes, both requested through `etcdctl` and started automatically by the leader.
 
+mod early;
+
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{CompactionRequest, HashKvRequest, HashKvResponse, RangeRequest};
 

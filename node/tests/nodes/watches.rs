@@ -2,6 +2,7 @@
 
 #[path = "watches/large_revision.rs"]
 mod large_revision;
+mod memory;
 #[path = "watches/resuming.rs"]
 mod resuming;
 #[path = "watches/script.rs"]

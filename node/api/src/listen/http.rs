@@ -12,6 +12,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use resources::client_memory::CLIENT_MEMORY;
 use resources::limits;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -23,7 +24,7 @@ use crate::context::ConnectionGuard;
 pub use crate::context::host::is_address;
 use crate::edge::raw_output::RawOutput;
 
-/// The timeout for a request's headers. It also limits idle connections while file descriptors are scarce.
+/// The timeout for a request's headers. It also limits idle connections while file descriptors or memory are scarce.
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum size of a request's headers.
 const MAX_HEADER_BYTES: usize = 64 << 10;
@@ -37,7 +38,8 @@ where
 {
     let (open, mut guards) = mpsc::channel(1);
     let guard = ConnectionGuard { _open: open };
-    serve_connection(guest, pages, stop, guard, limits::are_files_scarce).await;
+    let must_close_idle = || limits::are_files_scarce() || CLIENT_MEMORY.is_scarce();
+    serve_connection(guest, pages, stop, guard, must_close_idle).await;
     // Nothing is ever sent on this channel. It closes when the last guard is dropped, including that of an upgraded
     // connection.
     let _ = guards.recv().await;

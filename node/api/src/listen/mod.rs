@@ -7,7 +7,7 @@
 //!
 //! One port accepts all protocols of etcd's clients. The first bytes identify the protocol: a TLS handshake, the HTTP/2
 //! preface, or an HTTP/1.1 request. These bytes must arrive within a timeout, and the number of connections is limited
-//! ([`limits`]).
+//! by open files ([`limits`]) and by memory (`admission`).
 //!
 //! * [`http`]: serves HTTP/1.1, and rejects connections; `header_timer` decides when an idle one is closed
 //! * [`tls`]: a port's certificates; `client_verifier` verifies client certificates, and `tenants` loads the CAs of
@@ -17,6 +17,7 @@
 //! * [`RejectionMetrics`]: counts rejected connections by reason
 //! * [`TrafficMetrics`]: counts the bytes from and to clients
 
+mod admission;
 mod client_validity;
 mod client_verifier;
 mod header_timer;
@@ -52,6 +53,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
+use self::admission::PortAdmission;
 use crate::context::{CertificateName, TlsHandshake};
 use crate::edge::keyspace_selector::{DefaultKeyspaceResolver, KeyspaceResolver};
 use ::http::StatusCode;
@@ -175,7 +177,7 @@ pub async fn accept<F>(
         warn!(%error, "failed to enable TCP keep-alive; connections of dead clients may stay open");
     }
 
-    let mut connections = JoinSet::new();
+    let (mut connections, admission) = (JoinSet::new(), PortAdmission::default());
     // The number of open connections at the time the file limit was reached. The value stays set until a tenth of those
     // connections have closed, so that the warning is not repeated for every client.
     let mut full = None;
@@ -198,6 +200,9 @@ pub async fn accept<F>(
                 Ok((stream, from)) => {
                     // Disable Nagle's algorithm. Each response is written at once, so delaying it gains nothing.
                     let _ = stream.set_nodelay(true);
+                    let Some(admission) = admission.admit(connections.len(), from, &rejections) else {
+                        continue;
+                    };
                     let (tls, rejections, serve) = (tls.clone(), rejections.clone(), serve.clone());
                     let traffic = traffic.clone();
                     let stop = stopped(stop.clone());
@@ -215,6 +220,7 @@ pub async fn accept<F>(
                                 NegotiationError::TlsRequired.report(from, &rejections);
                                 Box::pin(http::reject(guest, RequestRejection::wrong_port(TLS_REQUIRED_MESSAGE))).await;
                             }
+                            Ok(guest) if admission.is_rejected() => Box::pin(admission.reject(guest)).await,
                             Ok(mut guest) => {
                                 guest.socket.count_traffic(traffic, guest.read.len());
                                 serve(guest).await;

@@ -26,9 +26,19 @@ pub enum RejectReason {
     UnexpectedTls,
     /// The client sent nothing before the timeout.
     Timeout,
+    /// The node's memory for clients is used up.
+    Memory,
 }
 
-const REASONS: [&str; 6] = ["certificate", "distrusted", "handshake", "plain_text", "tls", "silent"];
+const REASONS: [&str; 7] = [
+    "certificate",
+    "distrusted",
+    "handshake",
+    "plain_text",
+    "tls",
+    "silent",
+    "memory",
+];
 
 /// The counters of rejected connections for all ports of a node.
 #[derive(Clone)]
@@ -43,7 +53,7 @@ impl RejectionMetrics {
     pub fn new(registry: &Registry) -> RejectionMetrics {
         let options = Opts::new(
             "synod_connections_refused_total",
-            "TCP connections refused before a request, by port and reason: invalid client certificate, node certificate not trusted, other TLS error, plain text on a TLS port or the reverse, timeout.",
+            "TCP connections refused before a request, by port and reason: invalid client certificate, node certificate not trusted, other TLS error, plain text on a TLS port or the reverse, timeout, lack of memory.",
         );
         let counter = IntCounterVec::new(options, &["port", "reason"]).expect("the names are constants that are valid");
         let registered = registry.register(Box::new(counter.clone()));
@@ -64,7 +74,7 @@ impl RejectionMetrics {
 /// Counts the rejected connections of one port. Cheap to clone.
 #[derive(Clone)]
 pub struct RejectionCounter {
-    counters: Arc<[IntCounter; 6]>,
+    counters: Arc<[IntCounter; 7]>,
     log_window: Arc<Mutex<LogWindow>>,
 }
 

@@ -4,6 +4,7 @@
 //! be outdated, expired or partly written.
 
 mod directory;
+mod retention;
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -99,6 +100,11 @@ impl Arguments {
             ..Ports::DEFAULT
         };
         let mut node = single_node(ports.on(self.host));
+        // The default of `compaction.keep` depends on the mode.
+        let has_mode = |pair: &String| split_override(pair).is_ok_and(|(key, _)| key == "compaction.mode");
+        if retention::is_limited(&self.data_dir) && !self.set.iter().any(has_mode) {
+            retention::limit(&mut node);
+        }
         // `--set` may change the client port or enable TLS, and the member must advertise the result.
         let (_, draft) = self.resolve(node.clone())?;
         node.member.client_url = url(draft.listen.clients, draft.client_tls.is_some());
@@ -130,6 +136,7 @@ impl Arguments {
         check_port(listen.http, "--admin-port")?;
         settings::permissions::restrict_new_files(&self.data_dir);
         let lock = directory::lock(&self.data_dir)?;
+        retention::record(&self.data_dir).context("cannot write to --data-dir")?;
         layout.write_certificates(&layout.nodes[0], &layout.create_ca()?, &self.data_dir)?;
         Ok(lock)
     }

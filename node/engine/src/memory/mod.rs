@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use base::space::ByteSize;
 use base::worker::Worker;
 use prometheus::Registry;
+use resources::client_memory::CLIENT_MEMORY;
 use resources::memory::{read_limit, read_resident};
 use settings::memory::{MAX_PERCENT, MemoryBudgetSetting};
 use status::MemoryStatus;
@@ -86,9 +87,10 @@ pub fn max_response_bytes(budget: u64) -> usize {
     u32::try_from((spare - spare / 4).max(budget / 4)).unwrap_or(u32::MAX) as usize
 }
 
-/// Returns the size of the budget under this memory limit, and logs both.
+/// Returns the size of the budget under this memory limit, and logs both. Sizes the memory for clients accordingly.
 fn size_budget(setting: MemoryBudgetSetting, limit: u64) -> u64 {
     let bytes = setting.bytes(limit);
+    CLIENT_MEMORY.resize(bytes, limit);
     if bytes > MemoryBudgetSetting::Percent(MAX_PERCENT).bytes(limit) {
         warn!(
             budget = %ByteSize(bytes), limit = %ByteSize(limit),

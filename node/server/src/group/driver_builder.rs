@@ -27,9 +27,10 @@ use tokio::task::JoinSet;
 use tracing::Instrument;
 use transport::InboundFrames;
 
+use super::auto_compaction::Compactor;
 use super::controller::ControllerTask;
 use super::log::OpenLog;
-use super::{auto_compaction, canary, clock_difference, local_reads, options, reserve};
+use super::{canary, clock_difference, local_reads, options, reserve};
 
 /// The capacity of the channel from the helper threads to the core. They block when it is full.
 const CORE_CHANNEL_CAPACITY: usize = 4096;
@@ -237,15 +238,14 @@ fn spawn_tasks(
     tasks.spawn(reserve.in_current_span());
     tasks.spawn(forward_maintenance(node.in_maintenance.clone(), core.clone()));
     tasks.spawn(local_reads::run(settings.clone(), reader.clone(), applied, core).in_current_span());
-    let compacting = auto_compaction::run(
-        settings.clone(),
-        node.clock,
+    let compactor = Compactor {
+        settings: settings.clone(),
+        clock: node.clock,
         reader,
-        requests.clone(),
-        handles.throttle.clone(),
-        stopping.clone(),
-    );
-    tasks.spawn(compacting.in_current_span());
+        requests: requests.clone(),
+        throttle: handles.throttle.clone(),
+    };
+    tasks.spawn(compactor.run(stopping.clone()).in_current_span());
     let expiring = leases::expire(
         handles.leases.table.clone(),
         requests.clone(),

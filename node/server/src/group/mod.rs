@@ -30,6 +30,7 @@ mod log;
 mod node_parts;
 pub(crate) mod options;
 mod pools;
+pub(crate) mod quota_alarm;
 mod replay;
 mod reserve;
 mod run;

@@ -18,6 +18,7 @@ mod change;
 mod deferred;
 mod dispatcher;
 mod encoder;
+mod memory;
 mod responses;
 mod sampling;
 mod stream;
@@ -41,6 +42,7 @@ use super::open_stream::needs_leader;
 use crate::context::stopped;
 use crate::error::not_served;
 use crate::{Api, LeaderContact};
+use memory::StreamMemory;
 use stream::WatchResponseStream;
 
 /// How often a node that is out of service or has no leader checks whether streams must be closed.
@@ -60,11 +62,12 @@ impl Watch for Api {
         let Some(watches) = self.watches.clone() else {
             return Err(not_served("watching"));
         };
+        let memory = StreamMemory::open()?;
         let registration = watches.open(needs_leader).await?;
         Ok(body::into_response(WatchResponseStream::new(
             self.clone(),
             watches,
-            registration,
+            (registration, memory),
             requests,
             viewer,
             client,

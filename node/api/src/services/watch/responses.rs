@@ -25,9 +25,10 @@ pub(super) fn request(wire: WatchCreateRequest) -> watch::WatchSpec {
         key: if wire.key.is_empty() {
             Bytes::from_static(&[0])
         } else {
-            wire.key
+            // A slice would keep the whole receive buffer in memory for as long as the watch lasts.
+            Bytes::copy_from_slice(&wire.key)
         },
-        range_end: wire.range_end,
+        range_end: Bytes::copy_from_slice(&wire.range_end),
         start: wire.start_revision,
         watch: wire.watch_id,
         progress: wire.progress_notify,
@@ -100,7 +101,7 @@ fn reason(refusal: WatchError) -> String {
     }
 }
 
-/// Returns the response for a watch that was denied by a permission check.
+/// Returns the response for a watch that was denied by a permission check, or for lack of memory.
 pub(super) fn denied(header: ResponseHeader, reason: &Status) -> WatchResponse {
     WatchResponse {
         header: Some(header),

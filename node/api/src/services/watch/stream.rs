@@ -18,6 +18,7 @@ use tonic::{Status, Streaming};
 
 use super::dispatcher::{StreamRegistration, WatchCommand, WatchHandle};
 use super::encoder::{BatchEncoder, EventSizer, FrameQueue};
+use super::memory::StreamMemory;
 use super::sampling::WatchSampling;
 use super::{closed_status, deferred, responses};
 use crate::Api;
@@ -53,6 +54,7 @@ pub(super) struct WatchResponseStream {
     /// The error that ends the stream after the queued frames.
     error: Option<Status>,
     sampling: WatchSampling,
+    memory: StreamMemory,
     _open: StreamGuard,
 }
 
@@ -60,7 +62,7 @@ impl WatchResponseStream {
     pub(super) fn new(
         api: Api,
         watches: WatchHandle,
-        registration: StreamRegistration,
+        (registration, memory): (StreamRegistration, StreamMemory),
         requests: Streaming<WatchRequest>,
         auth: WatchAuth,
         client: ClientId,
@@ -72,6 +74,7 @@ impl WatchResponseStream {
             api,
             watches,
             registration,
+            memory,
             requests: Some(requests),
             auth,
             frames: FrameQueue::new(sizer),
@@ -123,11 +126,7 @@ impl WatchResponseStream {
                         self.defer(create, barrier);
                         return Ok(());
                     }
-                    // Send the denial through the dispatcher, so that it arrives after the responses to earlier
-                    // requests.
-                    self.denied.push_back(reason);
-                    self.sampling.on_request(&wanted.key);
-                    return self.watches.try_send(WatchCommand::Deny(self.registration.stream_id));
+                    return self.deny(&wanted.key, reason);
                 }
                 if !certain && self.api.must_compare_users() {
                     let api = self.api.clone();
@@ -139,6 +138,9 @@ impl WatchResponseStream {
                     return Ok(());
                 }
                 self.api.check_users_usable()?;
+                if let Err(reason) = self.memory.on_request(&wanted) {
+                    return self.deny(&wanted.key, reason);
+                }
                 if wanted.progress && self.progress_timer.is_none() {
                     self.progress_timer = Some(Box::pin(sleep(self.interval())));
                 }
@@ -153,6 +155,13 @@ impl WatchResponseStream {
             None => return Ok(()),
         };
         self.watches.try_send(command)
+    }
+
+    /// Rejects a watch through the dispatcher, so that the response arrives after those to earlier requests.
+    fn deny(&mut self, key: &[u8], reason: Status) -> Result<(), Status> {
+        self.denied.push_back(reason);
+        self.sampling.on_request(key);
+        self.watches.try_send(WatchCommand::Deny(self.registration.stream_id))
     }
 
     /// Authorizes the request again after `wait`. Later requests wait too.
@@ -224,6 +233,7 @@ impl WatchResponseStream {
         match item {
             MailboxItem::Message(message) => {
                 self.sampling.on_response(&message.told);
+                self.memory.on_response(&message.told);
                 let header = self.api.header(Revision(message.revision));
                 if let WatchPayload::Refused(WatchError::Denied) = message.told {
                     let reason = self.denied.pop_front().expect("each denial has a queued error");

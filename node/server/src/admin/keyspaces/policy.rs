@@ -5,10 +5,11 @@ use std::num::NonZeroU64;
 use control::serving::TenantCa;
 use engine::requests::RequestHandle;
 use settings::keyspace::DEFAULT;
-use storage::machine::{Alarm, AlarmChange, Command, PolicyCommand};
+use storage::machine::{Alarm, PolicyCommand};
 use transport::wire::POLICIES_SINCE;
 
 use super::{KeyspaceAdmin, KeyspaceError};
+use crate::group::quota_alarm::encode_disarm;
 
 impl KeyspaceAdmin {
     /// Sets the limit, or removes it if `bytes` is `None`. Returns a remark on the effect, if there is one.
@@ -36,18 +37,16 @@ impl KeyspaceAdmin {
     /// Disarms the members' `NOSPACE` alarms, because an administrator may have no credentials for the keyspace's
     /// client port. A member whose store is still too large raises its alarm again.
     async fn disarm_quota_alarms(&self, name: &str, log: &RequestHandle) -> Result<(), KeyspaceError> {
-        let alarms = if name == DEFAULT {
-            self.default.state.alarms()
+        let (alarms, auth) = if name == DEFAULT {
+            (self.default.state.alarms(), self.default.state.auth())
         } else {
             let open = self.catalogue.directory.open(name).map_err(KeyspaceError::temporary)?;
-            open.admin_state.state.alarms()
+            (open.admin_state.state.alarms(), open.admin_state.state.auth())
         };
         for &(alarm, member) in &alarms.0 {
             // Only an administrator raises an alarm for no particular member.
             if alarm == Alarm::NoSpace && member != 0 {
-                let raise = false;
-                self.write_payload(name, log, Command::Alarm(AlarmChange { raise, alarm, member }).encode())
-                    .await?;
+                self.write_payload(name, log, encode_disarm(member, &auth)).await?;
             }
         }
         Ok(())

@@ -1,29 +1,16 @@
-//! Automatic compaction: the leader proposes compactions according to the settings.
-//!
-//! Every node tracks the age of revisions, so that a new leader already has this information. If a client or an earlier
-//! leader has already compacted further, the state machine rejects the command, which is harmless.
+//! Tracks the age of revisions, and decides which of them the retention still covers.
 //!
 //! The ages are saved in a file, so that restarts do not reset them. They count only the time in which the node has run,
 //! so a wrong wall clock cannot cause an early compaction, and the loss of the file only delays one.
 
 use std::collections::VecDeque;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
-use base::clock::Clock;
-use engine::requests::RequestHandle;
-use engine::throttle::KeyspaceThrottle;
 use paxos::Time;
-use settings::{Retention, Settings};
-use status::Role;
-use storage::machine::reply::CommandResult;
-use storage::machine::{Command, Compact, Reader};
-use storage::tables::RocksTables;
-use tokio::sync::watch;
+use settings::Retention;
 use tokio::task::spawn_blocking;
-use tokio::time::{MissedTickBehavior, interval};
-use tracing::{info, warn};
+use tracing::warn;
 
 use crate::number_file;
 
@@ -35,14 +22,14 @@ const FILE: &str = "REVISION-AGES";
 const MAX_SAMPLES: u32 = 1000;
 
 /// Decides at which revision the store may be compacted.
-struct CompactionSchedule {
+pub(super) struct CompactionSchedule {
     keep: Retention,
     /// Samples of the store's revision over time, oldest first. Samples that are no longer needed are dropped.
     samples: VecDeque<(Time, i64)>,
 }
 
 impl CompactionSchedule {
-    fn new(keep: Retention) -> CompactionSchedule {
+    pub(super) fn new(keep: Retention) -> CompactionSchedule {
         CompactionSchedule {
             keep,
             samples: VecDeque::new(),
@@ -50,7 +37,7 @@ impl CompactionSchedule {
     }
 
     /// Loads the samples of earlier processes, and returns the running time at which this one continues.
-    fn load(&mut self, dir: &Path) -> Time {
+    pub(super) fn load(&mut self, dir: &Path) -> Time {
         let rows = number_file::load(dir, FILE).unwrap_or_else(|error| {
             warn!(%error, file = FILE, "cannot read the ages of revisions, counting from zero");
             Vec::new()
@@ -59,10 +46,10 @@ impl CompactionSchedule {
             .into_iter()
             .map(|[at, revision]| (Time(at), revision.cast_signed()));
         self.samples = samples.collect();
-        self.samples.back().map_or(Time(0), |(at, _)| *at)
+        self.sampled_at().unwrap_or(Time(0))
     }
 
-    async fn save(&self, dir: &Path) {
+    pub(super) async fn save(&self, dir: &Path) {
         let rows = self
             .samples
             .iter()
@@ -74,7 +61,7 @@ impl CompactionSchedule {
     }
 
     /// Records the current revision. Returns the revision at which the store may be compacted, if any.
-    fn observe(&mut self, now: Time, revision: i64) -> Option<i64> {
+    pub(super) fn observe(&mut self, now: Time, revision: i64) -> Option<i64> {
         let due = match self.keep {
             Retention::Everything => None,
             Retention::Revisions(count) => Some(revision.saturating_sub(count)),
@@ -94,57 +81,15 @@ impl CompactionSchedule {
         due.filter(|revision| *revision > 0)
     }
 
+    /// Returns the time of the newest sample.
+    pub(super) fn sampled_at(&self) -> Option<Time> {
+        self.samples.back().map(|(at, _)| *at)
+    }
+
     fn add_sample(&mut self, now: Time, revision: i64, age: Duration) {
         let spacing = age / MAX_SAMPLES;
         if self.samples.back().is_none_or(|(last, _)| *last + spacing <= now) {
             self.samples.push_back((now, revision));
-        }
-    }
-}
-
-/// Runs until `stop` becomes true.
-pub(super) async fn run(
-    settings: Arc<Settings>,
-    clock: Clock,
-    reader: Reader<RocksTables>,
-    requests: RequestHandle,
-    share: KeyspaceThrottle,
-    mut stop: watch::Receiver<bool>,
-) {
-    let (compaction, timeout) = (settings.compaction, settings.timing.request_timeout);
-    if compaction.keep == Retention::Everything {
-        return;
-    }
-    let mut schedule = CompactionSchedule::new(compaction.keep);
-    let (resumed_at, started_at) = (schedule.load(&settings.data_dir), clock.now());
-    let mut rounds = interval(compaction.interval);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            _ = stop.wait_for(|stop| *stop) => return,
-            _ = rounds.tick() => {}
-        }
-        let progress = reader.progress();
-        let last_sample = schedule.samples.back().copied();
-        let due = schedule.observe(resumed_at + clock.now().since(started_at), progress.revision.0);
-        if schedule.samples.back().copied() != last_sample && progress.revision.0 > progress.compacted {
-            schedule.save(&settings.data_dir).await;
-        }
-        let Some(revision) = due.filter(|revision| *revision > progress.compacted) else {
-            continue;
-        };
-        let status = requests.status();
-        if status.role != Role::Leader || status.is_quarantined() {
-            continue;
-        }
-        let command = Command::Compact(Compact { revision });
-        share.count_write();
-        match requests.propose(command.encode(), timeout).await {
-            Ok(CommandResult { result: Ok(_), .. }) => info!(revision, "automatic compaction complete"),
-            Ok(CommandResult {
-                result: Err(reason), ..
-            }) => info!(revision, %reason, "automatic compaction skipped"),
-            Err(failure) => warn!(revision, error = %failure, "automatic compaction failed, will retry"),
         }
     }
 }

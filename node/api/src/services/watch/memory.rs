@@ -1,0 +1,61 @@
+//! Charges a stream and its watches to the node's [memory for clients](resources::client_memory).
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use resources::client_memory::{CLIENT_MEMORY, ClientCharge, ClientResource};
+use storage::machine::watch::{WatchError, WatchPayload, WatchSpec};
+use tonic::Status;
+use tracing::warn;
+
+/// The minimum time between two warnings about rejected watches.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+static LAST_WARNING: Mutex<Option<Instant>> = Mutex::new(None);
+
+/// Follows the requests and responses of a stream. Dropping it releases all charges.
+pub(super) struct StreamMemory {
+    _stream: ClientCharge,
+    /// The watches that have no response yet. The hub responds in order.
+    requested: VecDeque<ClientCharge>,
+    open: BTreeMap<i64, ClientCharge>,
+}
+
+impl StreamMemory {
+    pub(super) fn open() -> Result<StreamMemory, Status> {
+        Ok(StreamMemory {
+            _stream: charge(ClientResource::WatchStream)?,
+            requested: VecDeque::new(),
+            open: BTreeMap::new(),
+        })
+    }
+
+    /// Charges a watch. Unless this fails, the hub must then create or refuse it.
+    pub(super) fn on_request(&mut self, watch: &WatchSpec) -> Result<(), Status> {
+        let key_bytes = watch.key.len() + watch.range_end.len();
+        self.requested.push_back(charge(ClientResource::Watch { key_bytes })?);
+        Ok(())
+    }
+
+    pub(super) fn on_response(&mut self, response: &WatchPayload) {
+        match response {
+            WatchPayload::Created(watch) => self.open.extend(self.requested.pop_front().map(|it| (*watch, it))),
+            // A denied watch was never charged.
+            WatchPayload::Refused(WatchError::Denied) | WatchPayload::Events { .. } | WatchPayload::Progress(_) => {}
+            WatchPayload::Refused(_) => drop(self.requested.pop_front()),
+            WatchPayload::Cancelled(watch) | WatchPayload::Compacted { watch, .. } => drop(self.open.remove(watch)),
+        }
+    }
+}
+
+fn charge(resource: ClientResource) -> Result<ClientCharge, Status> {
+    CLIENT_MEMORY.charge(resource).map_err(|error| {
+        let mut last = LAST_WARNING.lock();
+        if last.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+            *last = Some(Instant::now());
+            warn!(reason = %error, "watch rejected");
+        }
+        Status::resource_exhausted(format!("synod: {error}"))
+    })
+}

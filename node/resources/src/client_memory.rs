@@ -1,0 +1,153 @@
+//! Limits the memory of client connections and watches, over all ports and keyspaces of the process.
+//!
+//! Both last as long as their clients want, so the node cannot take their memory back. It therefore charges each with
+//! an estimate when it begins, and rejects those that do not fit.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The estimates are measured: see `docs/reference/resource-limits.md`.
+const CONNECTION_BYTES: u64 = 40 << 10;
+const STREAM_BYTES: u64 = 5 << 10;
+const WATCH_BYTES: u64 = 2 << 10;
+
+/// The number of copies that the node may keep of a watch's keys.
+const KEY_COPIES: u64 = 2;
+
+/// The memory of this process's clients. It is unlimited until [`ClientMemory::resize`] is called.
+pub static CLIENT_MEMORY: ClientMemory = ClientMemory::new();
+
+/// Something that a client keeps open.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum ClientResource {
+    /// A connection.
+    Connection,
+    /// One of the first connections of a port. It may exceed the limit by an eighth, so that administrators and probes
+    /// can reach a node whose client port has used up the memory.
+    ReservedConnection,
+    /// A stream of watches.
+    WatchStream,
+    /// A watch.
+    Watch {
+        /// The size of its key and its range end.
+        key_bytes: usize,
+    },
+}
+
+/// The memory for clients is used up.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "too many connections and watches for this node's memory: close some, use another node, or raise its memory or \
+     limits.memory_budget"
+)]
+pub struct ClientMemoryError;
+
+/// The limit, and the sum of all charges.
+#[derive(Debug)]
+pub struct ClientMemory {
+    limit: AtomicU64,
+    used: AtomicU64,
+}
+
+/// Memory that counts as used until this value is dropped.
+#[derive(Debug)]
+pub struct ClientCharge {
+    memory: &'static ClientMemory,
+    bytes: u64,
+}
+
+impl ClientMemory {
+    const fn new() -> ClientMemory {
+        ClientMemory {
+            limit: AtomicU64::new(u64::MAX),
+            used: AtomicU64::new(0),
+        }
+    }
+
+    /// Derives the limit from the memory `budget` of a process that may use `process_limit` bytes. Existing charges
+    /// stay valid.
+    pub fn resize(&self, budget: u64, process_limit: u64) {
+        // In a process that exceeds its budget, the caches give up half of it.
+        let spare = process_limit - budget.min(process_limit) / 2;
+        self.limit.store((budget / 4 * 3).min(spare / 2), Ordering::Relaxed);
+    }
+
+    /// Charges the memory of `resource`.
+    ///
+    /// # Errors
+    /// Returns [`ClientMemoryError`] if it does not fit.
+    pub fn charge(&'static self, resource: ClientResource) -> Result<ClientCharge, ClientMemoryError> {
+        let limit = self.limit.load(Ordering::Relaxed);
+        // Watches leave room for connections, so that they cannot keep clients from reading and writing.
+        let watch_limit = limit - limit / 8;
+        let (bytes, limit) = match resource {
+            ClientResource::Connection => (CONNECTION_BYTES, limit),
+            ClientResource::ReservedConnection => (CONNECTION_BYTES, limit.saturating_add(limit / 8)),
+            ClientResource::WatchStream => (STREAM_BYTES, watch_limit),
+            ClientResource::Watch { key_bytes } => (WATCH_BYTES + KEY_COPIES * key_bytes as u64, watch_limit),
+        };
+        let add = |used: u64| Some(used + bytes).filter(|sum| *sum <= limit);
+        match self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add) {
+            Ok(_) => Ok(ClientCharge { memory: self, bytes }),
+            Err(_) => Err(ClientMemoryError),
+        }
+    }
+
+    /// Returns whether idle connections should be closed. That begins before they keep clients or watches out.
+    #[must_use]
+    pub fn is_scarce(&self) -> bool {
+        self.used.load(Ordering::Relaxed) > self.limit.load(Ordering::Relaxed) / 4 * 3
+    }
+}
+
+impl Drop for ClientCharge {
+    fn drop(&mut self) {
+        self.memory.used.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ClientResource::{Connection, ReservedConnection, Watch, WatchStream};
+    use super::*;
+
+    fn memory(budget_mib: u64, limit_mib: u64) -> &'static ClientMemory {
+        let memory = Box::leak(Box::new(ClientMemory::new()));
+        memory.resize(budget_mib << 20, limit_mib << 20);
+        memory
+    }
+
+    fn fill(memory: &'static ClientMemory, resource: ClientResource) -> Vec<ClientCharge> {
+        std::iter::from_fn(|| memory.charge(resource).ok()).collect()
+    }
+
+    #[test]
+    fn the_limit_follows_the_budget_within_the_memory_of_the_process() {
+        let limit = |budget, limit| memory(budget, limit).limit.load(Ordering::Relaxed) >> 20;
+        assert_eq!([limit(256, 512), limit(1024, 2048), limit(128, 65536)], [192, 768, 96]);
+        assert_eq!([limit(800, 1000), limit(4096, 1000)], [300, 250]);
+    }
+
+    #[test]
+    fn watches_leave_room_for_clients_and_clients_for_administrators() {
+        let memory = memory(256, 512);
+        let watches = fill(memory, Watch { key_bytes: 0 });
+        assert_eq!((watches.len(), fill(memory, WatchStream).len()), (86_016, 0));
+        let connections = fill(memory, Connection);
+        assert_eq!((connections.len(), fill(memory, ReservedConnection).len()), (614, 614));
+        assert!(memory.is_scarce());
+
+        drop((watches, connections));
+        assert!(!memory.is_scarce());
+        assert_eq!(fill(memory, Watch { key_bytes: 1 << 20 }).len(), 83);
+    }
+
+    /// Without its watch cache, an API server opens a stream for each watch of each kubelet.
+    #[test]
+    fn a_node_of_two_gibibytes_fits_a_large_kubernetes_cluster() {
+        let memory = memory(1024, 2048);
+        let connections = (0..1000).map(|_| Connection);
+        let watches = (0..5000 * 15).flat_map(|_| [WatchStream, Watch { key_bytes: 200 }]);
+        let charges: Result<Vec<_>, _> = connections.chain(watches).map(|it| memory.charge(it)).collect();
+        assert_eq!(charges.err(), None);
+    }
+}
