@@ -133,8 +133,8 @@ paxos::mutants! {
     RecoveryUnfenced = "recovery-unfenced", "R14";
     /// A node acts on a recovery although its side has removed or replaced all the survivors.
     AbandonedRecoveryApplies = "abandoned-recovery-applies", "R14";
-    /// A node acts on a recovery although it remembers newer states of all the survivors' disks.
-    CopiedDiskFences = "copied-disk-fences", "R14";
+    /// A node acts on a recovery that no member has confirmed at its recorded address.
+    CopiedDiskFences = "copied-disk-fences", "R22";
     /// A repeated recovery does not inherit the possible loss of an unfinished one.
     RecoveryForgetsLoss = "recovery-forgets-loss", "R15";
     /// A repeated rejoin restores the earlier quorum system again.

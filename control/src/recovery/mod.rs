@@ -13,7 +13,7 @@
 //! | `survey` | the reports of all survivors, and what follows for each log (R15, R17, R18) |
 //! | `coordinator` | the rounds of one attempt (R13, R16) |
 //! | `participant`, `record` | a survivor's state, and the fence (R13, R14) |
-//! | `abandonment` | the recoveries that a node ignores (R14) |
+//! | `abandonment` | the recoveries that a node ignores (R14, R22) |
 //! | `missing_replicas` | the keyspaces that must be restored |
 //! | `members` | the configurations without the lost nodes, and with their new disks |
 //! | `space` | whether the survivors have the disk space to finish |
@@ -43,7 +43,7 @@ mod survey;
 #[cfg(test)]
 mod tests;
 
-pub use abandonment::RecordRecipient;
+pub use abandonment::{RecordRecipient, RecordSource};
 pub use changes::LogChanges;
 pub use coordinator::{Coordinator, RecoveryOrder, RecoveryOutcome, Request, Step};
 pub use error::{RecoveryError, SupersededError};

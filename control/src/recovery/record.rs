@@ -33,8 +33,8 @@ pub struct RecoveryRecord {
     /// The nodes that the earlier recoveries have lost, with their keyspaces. Release 0.5 does not keep them.
     #[serde(default)]
     pub earlier_fenced: BTreeMap<NodeId, BTreeSet<String>>,
-    /// R14: the watermarks at which the survivors have sealed `default`, by the ID of each recovery that has sealed it.
-    /// Release 0.6 does not keep them.
+    /// R14: the disks that have sealed `default`, by the ID of each recovery that has sealed it. Only release 0.7 reads
+    /// their watermarks, and release 0.6 does not keep this field.
     #[serde(default, with = "encoded", skip_serializing_if = "BTreeMap::is_empty")]
     pub sealed_watermarks: BTreeMap<u64, Vec<(MemberId, DiskWatermark)>>,
     /// The members that do not take part.

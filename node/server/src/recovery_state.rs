@@ -19,6 +19,7 @@ use transport::Transport;
 
 use crate::calls::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::calls::{CallRequest, CallResponse};
+use crate::recovery::foreign::ForeignRecoveries;
 
 /// The state that the recovery and all groups of a node share.
 pub(crate) struct RecoveryState {
@@ -28,6 +29,7 @@ pub(crate) struct RecoveryState {
     /// Held to change the participant, to use a sealed journal, and to resume a log.
     lock: Mutex<()>,
     logs: watch::Sender<BTreeMap<u64, Weak<SealableLog>>>,
+    pub(crate) foreign: ForeignRecoveries,
 }
 
 /// The parts of a running group that a recovery uses.
@@ -54,6 +56,7 @@ impl RecoveryState {
             participant: watch::Sender::default(),
             lock: Mutex::default(),
             logs: watch::Sender::default(),
+            foreign: ForeignRecoveries::default(),
         };
         state.publish(Participant::new(load_json(data_dir, RecoveryRecord::FILE_NAME)?));
         Ok(Arc::new(state))

@@ -41,7 +41,9 @@ pub use keyspace::{KeyspaceStatus, PlacementStatus};
 pub use memory::MemoryStatus;
 pub use migration::MigrationStatus;
 pub use reads::{NoReadLeaseReason, ReadsStatus};
-pub use recovery::{RecoveryStatus, put_repair_first, suggests_recovery, warns_of_split_brain};
+pub use recovery::{
+    RecoveryStatus, describe_foreign_recovery, put_repair_first, suggests_recovery, warns_of_split_brain,
+};
 pub use rejection::RejectionStatus;
 pub use service::OutOfService;
 pub use summary::{LatencyQuantiles, RequestSummary};

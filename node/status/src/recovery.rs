@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use control::recovery::{RecoveryPhase, RecoveryRecord};
 use control::verdict::{Reason, Verdict};
+use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::{ConnectionErrorStatus, NodeStatus, RejectionStatus};
@@ -17,7 +18,17 @@ const SPLIT_BRAIN: &str = "(split brain)";
 /// How long a lost node may run in another generation without that warning. It needs a moment to learn of the recovery.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns whether a verdict's advice is the warning that a lost node runs, and is not fenced.
+/// Returns the warning that `peer` runs a finished recovery, which does not apply to this node.
+#[must_use]
+pub fn describe_foreign_recovery(recovery: &str, peer: NodeId, address: &str) -> String {
+    format!(
+        "WARNING: node {peer} at {address} runs recovery {recovery}, which this side has not continued {SPLIT_BRAIN}. \
+         If it is an exercise or was abandoned, stop its nodes. Otherwise stop this side: see \
+         docs/reference/behaviour/recovery.md#split-brain"
+    )
+}
+
+/// Returns whether a verdict's advice is a warning that both sides of a recovery run.
 #[must_use]
 pub fn warns_of_split_brain(advice: &str) -> bool {
     advice.contains(SPLIT_BRAIN)
@@ -110,8 +121,9 @@ impl NodeStatus {
             ))
         } else if let Some(member) = unfenced {
             Some(format!(
-                "WARNING: {} runs, and is not fenced {SPLIT_BRAIN}. Stop one side: that node was recovered separately, \
-                 has removed or replaced the survivors, or needs an upgrade",
+                "WARNING: {} runs, and is not fenced {SPLIT_BRAIN}. Stop one side: that node reaches no member of \
+                 this side at the address that it knows, was recovered separately, has removed or replaced the \
+                 survivors, or needs an upgrade",
                 member.name
             ))
         } else if lacks_quorum && verdict.down.iter().any(|name| !excluded.contains(name)) {

@@ -101,6 +101,11 @@ def run_procedures(network, synod, started):
     # The returning nodes must learn of the recovery from the node that is hardest to reach.
     cluster.kill(1)
     cluster.start(*lost)
+    if network is nat:
+        # They cannot dial n2 at its recorded address, so they cannot tell it from a copy.
+        for node in [2, *lost]:
+            cluster.await_output("status", "(split brain)", at=[node])
+        cluster.start(1)
     for node in lost:
         cluster.await_output("status", "this node is fenced", at=[node])
 

@@ -101,11 +101,7 @@ async fn a_majority_of_two_sites_loses_either_one_and_no_write() {
             assert_eq!(node["advice"][0]["arguments"], expected, "{node}");
         }
         let preview = run(&cluster, &format!("recover --lost {site} --dry-run")).await;
-        for expected in [
-            "has changed nothing",
-            "on copies of disks can stop",
-            "the loss of one node stops the keyspace",
-        ] {
+        for expected in ["has changed nothing", "the loss of one node stops the keyspace"] {
             assert!(preview.contains(expected), "{preview}");
         }
         for is_first in [true, false] {

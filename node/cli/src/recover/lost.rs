@@ -160,10 +160,6 @@ fn next_steps(request: &RecoverRequest, response: &RecoverResponse) -> Vec<Strin
                 format!(
                     "These results do not hold if {names} have gone on without the others, in a recovery of their own."
                 ),
-                format!(
-                    "Even a recovery on copies of disks can stop {names}. For an exercise, use a separate network or \
-                     another CA."
-                ),
                 format!("This dry run has changed nothing. To go on without {names}, on one side of a partition only:"),
                 format!("  synod recover --lost {selectors} --yes{risks}"),
             ]

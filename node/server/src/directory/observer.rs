@@ -4,7 +4,7 @@
 //! in batches. Vote status reports would not be enough: they lack the leader, the alarms and pending configurations.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use control::links::find_failed;
@@ -20,6 +20,7 @@ use super::{AdminState, KeyspaceDirectory};
 use crate::calls::reports::{TlsReports, ZoneReports};
 use crate::calls::{self, Call, CallClient, ask_replicas};
 use crate::links::to_reports;
+use crate::recovery::foreign::ForeignRecoveries;
 
 /// The timeout for all rounds of calls together.
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -47,6 +48,8 @@ pub(crate) struct Observer {
     tls_reports: TlsReports,
     /// What the members have last reported about their fenced data.
     pub(crate) fenced: tokio::sync::watch::Sender<FencedReports>,
+    /// The recoveries that this node ignores. The recovery service sets it when it starts.
+    pub(crate) foreign: OnceLock<ForeignRecoveries>,
     fetched: tokio::sync::Mutex<Option<(Instant, RemoteLogs)>>,
     tolerances: Mutex<ToleranceCache>,
 }
@@ -143,13 +146,14 @@ impl AdminState {
 
     async fn judge(&self, observation: Observation) -> Result<Verdict, NoVerdictError> {
         let observer = self.others.as_ref().ok_or(NoVerdictError)?.observer.clone();
+        let split_brain = observer.foreign.get().and_then(|all| all.warning(Instant::now()));
         // The first analysis of a large quorum system is slow.
         let judged = tokio::task::spawn_blocking(move || {
             let mut tolerances = observer.tolerances.lock();
             judge(&observation, &mut tolerances)
         });
         let mut verdict = judged.await.map_err(|_| NoVerdictError)?;
-        verdict.recovery_advice = self.requests.status().recovery_advice(&verdict);
+        verdict.recovery_advice = split_brain.or_else(|| self.requests.status().recovery_advice(&verdict));
         Ok(verdict)
     }
 }

@@ -1,27 +1,30 @@
 //! R14: asks the peers for a recovery that this node has missed, or whose end it has missed.
 //!
-//! The peers are the known members and the nodes that connect, because all present members may have joined later.
+//! The peers are the members at their recorded addresses, which alone can confirm a recovery (R22), and the nodes that
+//! connect from elsewhere. The status reports a recovery that does not apply.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::failure::{FatalError, during};
-use control::recovery::{PeerRecordEffect, RecordRecipient, RecoveryPhase, RecoveryRecord, RejoinProgress};
-use paxos::{Ballot, MemberId, RecoveredState, Slot};
-use quorum::{Configuration, Epoch, NodeId};
+use control::recovery::{
+    PeerRecordEffect, RecordRecipient, RecordSource, RecoveryPhase, RecoveryRecord, RejoinProgress,
+};
+use paxos::{Ballot, MemberId, Slot};
+use quorum::{Configuration, NodeId};
 use settings::Settings;
 use status::NodeStatus;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tracing::{error, warn};
+use tracing::warn;
 use transport::{PeerAddress, Transport};
 
 use super::fenced;
+use crate::calls;
 use crate::calls::recovery_messages::{RecoveryCall, RecoveryReply};
-use crate::calls::{self, CallClient};
 use crate::cluster_logs::ClusterLogs;
 use crate::recovery_state::RecoveryState;
 
@@ -34,25 +37,14 @@ const CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
 const MISMATCH_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How long the members have to refute the record of a node that is none of them, or not at its address.
-const REFUTATION_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The record that a peer has sent.
-struct PeerRecord {
-    record: Box<RecoveryRecord>,
-    /// The survivors of whose disks this node remembers a newer state than they have sealed.
-    outdated: BTreeSet<NodeId>,
-    /// The members that have then responded from this node's generation, if they were asked.
-    responders: Option<BTreeSet<NodeId>>,
-}
-
-/// The records that this process has ignored.
-#[derive(Default)]
-struct IgnoredRecords {
-    /// The peers that the log has reported.
-    senders: BTreeSet<NodeId>,
-    /// The recoveries that the members have refuted, each with their epoch. That outlasts the restart of a member.
-    refuted: BTreeMap<u64, Epoch>,
+/// One way of asking a peer for its record.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Query {
+    node: NodeId,
+    /// The address to dial, which `[[dial]]` may have overridden.
+    dialled: String,
+    /// The address for which that stands, or `None` if the call may also take a detour or go to the peer's source.
+    address: Option<String>,
 }
 
 /// Compares this node's record with those of its peers.
@@ -93,7 +85,6 @@ impl GenerationMonitor {
             .await;
         // A round does not wait for the one before, so that peers that are down cannot delay the fence.
         let (mut calls, mut pending, mut next_round) = (JoinSet::new(), BTreeSet::new(), Instant::now());
-        let mut ignored = IgnoredRecords::default();
         loop {
             let interval = match changes.borrow_and_update().record() {
                 Some(record) if record.phase == RecoveryPhase::Installing => Duration::ZERO,
@@ -107,16 +98,16 @@ impl GenerationMonitor {
             tokio::select! {
                 () = is_due => {
                     next_round = Instant::now() + MIN_INTERVAL;
-                    for (peer, is_member) in self.list_peers() {
-                        if pending.insert((peer.node, peer.address.clone())) {
-                            calls.spawn(self.clone().fetch_record(peer, is_member));
+                    for query in self.list_queries() {
+                        if pending.insert(query.clone()) {
+                            calls.spawn(self.clone().fetch_record(query));
                         }
                     }
                 }
-                Some(Ok((peer, record))) = calls.join_next() => {
-                    pending.remove(&(peer.node, peer.address));
+                Some(Ok((query, record))) = calls.join_next() => {
+                    pending.remove(&query);
                     let Some(record) = record else { continue };
-                    if let Err(error) = self.apply(peer.node, record, &mut ignored).await {
+                    if let Err(error) = self.apply(&query, *record).await {
                         return error;
                     }
                 }
@@ -126,90 +117,46 @@ impl GenerationMonitor {
     }
 
     /// Returns a peer's last recovery. A peer that does not respond is called again at its next rejected connection.
-    async fn fetch_record(self, peer: PeerAddress, is_member: bool) -> (PeerAddress, Option<PeerRecord>) {
+    async fn fetch_record(self, query: Query) -> (Query, Option<Box<RecoveryRecord>>) {
         let (caller, call) = (&self.logs.caller, calls::Recovery(RecoveryCall::Record));
-        let reply = if is_member {
-            caller.call(&peer, call).await
-        } else {
-            caller.call_directly(&peer, call).await
+        let peer = PeerAddress {
+            node: query.node,
+            address: query.dialled.clone(),
         };
-        let Ok(RecoveryReply::Record(Some(record))) = reply else {
-            return (peer, None);
-        };
-
-        let own = self.state.record();
-        let outdated = match self.read_journal_marks() {
-            Ok(marks) => record.find_outdated_survivors(own.as_ref(), &marks.heard),
-            Err(error) => {
-                warn!(%error, "failed to check a peer's recovery, will retry");
-                return (peer, None);
-            }
+        let reply = match query.address {
+            Some(_) => caller.call_directly(&peer, call).await,
+            None => caller.call(&peer, call).await,
         };
 
-        // A call to a member also tries the address that it has connected from, where a copy of its disk may run. The
-        // second call takes time, so a survivor behind a NAT gets it only if there is evidence of a copy.
-        let is_known = own.is_some_and(|own| own.descends_from(Some(&*record)));
-        let needs_no_check = is_known
-            || record.phase == RecoveryPhase::Installing
-            || is_member && (outdated.is_empty() || self.has_record_at_address(&peer, &record).await);
-        let responders = if needs_no_check {
-            None
-        } else {
-            Some(self.find_responders().await)
-        };
-        (
-            peer,
-            Some(PeerRecord {
-                record,
-                outdated,
-                responders,
-            }),
-        )
-    }
-
-    /// Returns whether the node at a member's own address knows this recovery.
-    async fn has_record_at_address(&self, member: &PeerAddress, record: &RecoveryRecord) -> bool {
-        let reply = self
-            .logs
-            .caller
-            .call_directly(member, calls::Recovery(RecoveryCall::Record))
-            .await;
-        matches!(reply, Ok(RecoveryReply::Record(Some(found))) if found.descends_from(Some(record)))
-    }
-
-    /// Returns the members that respond from this node's generation.
-    async fn find_responders(&self) -> BTreeSet<NodeId> {
-        let caller = &self.logs.caller;
-        let members = caller.peers(self.cluster().iter().flat_map(Configuration::members));
-        caller.wait_for_first_lookups(&members).await;
-        let calls = JoinSet::from_iter(members.into_iter().map(|peer| find_generation(caller.clone(), peer)));
-        let responses = calls.join_all().await.into_iter().flatten();
-        let own = responses.filter(|(_, generation)| *generation == caller.generation());
-        own.map(|(node, _)| node).collect()
+        // A fenced node sends no record, so a node that was fenced by mistake stops no other.
+        match reply {
+            Ok(RecoveryReply::Record(record)) => (query, record),
+            _ => (query, None),
+        }
     }
 
     /// Acts on a peer's record. Fails if this node is fenced, but cannot restart as such.
-    async fn apply(&self, peer: NodeId, received: PeerRecord, ignored: &mut IgnoredRecords) -> Result<(), FatalError> {
-        let is_own_cluster = received.record.cluster_id == self.logs.cluster_id.0;
+    async fn apply(&self, query: &Query, record: RecoveryRecord) -> Result<(), FatalError> {
+        let is_own_cluster = record.cluster_id == self.logs.cluster_id.0;
         let Some(cluster) = self.cluster().filter(|_| is_own_cluster) else {
             return Ok(());
         };
-        let effect = self.compare(&cluster, peer, &received, &mut ignored.refuted).await;
-        let record = *received.record;
-        match effect {
-            Ok(None) if ignored.senders.insert(peer) => warn!(
-                %peer,
-                recovery = record.name(),
-                "ignoring a peer's recovery, which this side has not continued. If it was abandoned, stop that node"
-            ),
-            Ok(None | Some(PeerRecordEffect::Continue)) => {}
-            Ok(Some(PeerRecordEffect::Fenced)) => {
-                return Err(fenced::enter(&self.settings, record.received_from(peer, &cluster)));
+        let source = RecordSource {
+            node: query.node,
+            address: query.address.as_deref(),
+        };
+
+        match self.compare(&cluster, source, &record).await {
+            Ok(Some(PeerRecordEffect::Continue)) => self.state.foreign.forget(record.id()),
+            Ok(Some(PeerRecordEffect::Fenced)) => return Err(fenced::enter(&self.settings, record)),
+            Ok(None | Some(PeerRecordEffect::Diverged)) => {
+                // An unfinished attempt decides nothing.
+                if let Some(address) = source.address.filter(|_| record.phase > RecoveryPhase::Installing) {
+                    self.state
+                        .foreign
+                        .record(record.id(), source.node, address, Instant::now());
+                }
             }
-            Ok(Some(PeerRecordEffect::Diverged)) => error!(
-                %peer,
-                "split brain: this node and its peer were recovered separately. Choose one side, stop the other, and replace its disks"
-            ),
             Err(error) => warn!(%error, "failed to adopt a peer's recovery, will retry"),
         }
         Ok(())
@@ -285,13 +232,12 @@ impl GenerationMonitor {
         }
     }
 
-    /// Returns `None` if the record of `sender` does not apply to this node.
+    /// Returns `None` if the record does not apply to this node.
     async fn compare(
         &self,
         cluster: &Configuration,
-        sender: NodeId,
-        received: &PeerRecord,
-        refuted: &mut BTreeMap<u64, Epoch>,
+        source: RecordSource<'_>,
+        peer: &RecoveryRecord,
     ) -> Result<Option<PeerRecordEffect>, FatalError> {
         let (guard, is_empty) = (self.state.lock().await, self.is_disk_empty()?);
         let own = self.state.record();
@@ -301,14 +247,7 @@ impl GenerationMonitor {
             cluster,
             record: own.as_ref(),
         };
-        let (peer, responders) = (&*received.record, received.responders.as_ref());
-        if responders.is_some_and(|responders| recipient.is_refuted_by(peer, responders)) {
-            refuted.insert(peer.id(), cluster.epoch());
-        }
-        // This result is not kept, because the record applies once it comes from a member's address.
-        let is_copy =
-            responders.is_some_and(|responders| recipient.ran_on_copies(peer, &received.outdated, responders));
-        if is_copy || refuted.get(&peer.id()) == Some(&cluster.epoch()) || !recipient.accepts(peer, sender) {
+        if !recipient.accepts(peer, source) {
             return Ok(None);
         }
 
@@ -318,26 +257,43 @@ impl GenerationMonitor {
 
     /// Returns whether this node has never taken part in `default`, and so in no other log either (S3).
     fn is_disk_empty(&self) -> Result<bool, FatalError> {
-        let marks = self.read_journal_marks()?;
-        Ok((marks.promised, marks.chosen) == (Ballot::ZERO, Slot::ZERO))
-    }
-
-    /// Returns what the journal of `default` has stored, without its entries.
-    fn read_journal_marks(&self) -> Result<RecoveredState, FatalError> {
         let log = self.state.log(self.logs.cluster_id.0);
         let log = log.ok_or_else(|| FatalError("the node is stopping".to_owned()))?;
         let marks = log.journal.read_marks(log.state.applied());
-        marks.map_err(during("cannot read the journal"))
+        let marks = marks.map_err(during("cannot read the journal"))?;
+        Ok((marks.promised, marks.chosen) == (Ballot::ZERO, Slot::ZERO))
     }
 
-    /// Returns the nodes to ask, each with whether it is a known member at its known address.
-    fn list_peers(&self) -> Vec<(PeerAddress, bool)> {
-        let cluster = self.cluster();
-        let members = self.logs.caller.peers(cluster.iter().flat_map(Configuration::members));
-        let mut others = self.logs.caller.inbound_peers();
-        others.retain(|peer| !members.contains(peer));
-        let members = members.into_iter().map(|peer| (peer, true));
-        members.chain(others.into_iter().map(|peer| (peer, false))).collect()
+    /// Returns the calls of one round.
+    fn list_queries(&self) -> Vec<Query> {
+        let (caller, cluster) = (&self.logs.caller, self.cluster());
+        let is_open = self
+            .state
+            .record()
+            .is_some_and(|own| own.phase < RecoveryPhase::Rejoined);
+        let query = |peer: &PeerAddress, address: Option<&String>| Query {
+            node: peer.node,
+            dialled: peer.address.clone(),
+            address: address.cloned(),
+        };
+
+        let mut queries = Vec::from_iter(
+            caller
+                .inbound_peers()
+                .iter()
+                .map(|peer| query(peer, Some(&peer.address))),
+        );
+        for member in cluster.iter().flat_map(Configuration::members) {
+            let Some(peer) = caller.peers([member]).pop() else {
+                continue;
+            };
+            queries.push(query(&peer, Some(&member.address)));
+            // The progress of this node's own recovery must also arrive through a detour.
+            if is_open {
+                queries.push(query(&peer, None));
+            }
+        }
+        queries
     }
 
     /// Returns the newest configuration of `default` that this node knows.
@@ -346,14 +302,5 @@ impl GenerationMonitor {
         known
             .chain(self.settings.introduced.clone())
             .max_by_key(Configuration::epoch)
-    }
-}
-
-/// Returns a member's number and generation, if it responds in time.
-async fn find_generation(caller: CallClient, peer: PeerAddress) -> Option<(NodeId, u64)> {
-    let call = calls::Recovery(RecoveryCall::Record);
-    match caller.call_within(&peer, call, REFUTATION_TIMEOUT).await {
-        Ok(RecoveryReply::Record(record)) => Some((peer.node, record.map_or(0, |record| record.id()))),
-        _ => None,
     }
 }

@@ -46,21 +46,48 @@ async fn recover_and_add_node() -> Cluster {
     cluster
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_member_fences_and_readmits_the_lost_nodes() {
-    let mut cluster = recover_and_add_node().await;
-    let risks = "--accept-risk one-disk --accept-risk one-node-stops";
-    run(&cluster, &format!("member promote n4 --wait 60s {risks}")).await;
-    run(&cluster, &format!("member remove n3 --wait 60s {risks}")).await;
-    cluster.members[2].kill();
+/// Waits until `synod status --check` at each of these nodes fails because of a split brain, and names this `cause`.
+async fn await_split_brain(cluster: &Cluster, indexes: &[usize], cause: &str) {
+    for index in indexes {
+        let line = format!("status --check --endpoints 127.0.0.1:{}", cluster.members[*index].http);
+        let is_reported = async || {
+            let output = synod(cluster, &words(&line)).await;
+            let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            (!output.status.success() && text.contains("(split brain)") && text.contains(cause)).then_some(())
+        };
+        cluster.until("the status reports a split brain", is_reported).await;
+    }
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_member_fences_nobody_and_both_sides_report_the_split_brain() {
+    let mut cluster = recover_and_add_node().await;
+    cluster.members[2].kill();
     cluster.members[..2].iter_mut().for_each(|member| member.start(false));
+    await_split_brain(&cluster, &[0, 1], "node 4 at").await;
+    await_split_brain(&cluster, &[3], "is not fenced").await;
+    put_with_retry(&cluster, cluster.members[0].clients, put("k", "original")).await;
+
+    cluster.members[2].start(false);
     await_fenced(&cluster, 0).await;
     await_fenced(&cluster, 1).await;
-    let status = run(&cluster, "status --check").await;
-    assert!(!status.contains("split brain"), "{status}");
     run(&cluster, "recover --rejoin dc1 --yes --wait 60s").await;
     assert_eq!(get_with_retry(&cluster, cluster.members[0].clients, "k").await, "v");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_has_rejoined_fences_another_lost_node() {
+    let mut cluster = Cluster::start(3, "majority").await;
+    put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
+    cluster.members[..2].iter_mut().for_each(|member| member.kill());
+    recover(&cluster, "--lost n1,n2 --yes --accept-risk lost-writes").await;
+    cluster.members[1].start(false);
+    await_fenced(&cluster, 1).await;
+    run(&cluster, "recover --rejoin n2 --yes --wait 60s").await;
+
+    cluster.members[2].kill();
+    cluster.members[0].start(false);
+    await_fenced(&cluster, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -150,48 +177,35 @@ async fn a_recovery_on_a_copy_of_a_disk_fences_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_outdated_copy_of_a_stopped_node_fences_only_from_that_nodes_address() {
+async fn a_copy_of_a_stopped_node_fences_only_at_an_address_that_the_other_side_knows() {
     let mut cluster = Cluster::prepare_in_regions(&TWO_SITES[..3], "majority");
     cluster.bootstrap().await;
     put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
-    cluster.members[2].kill();
-    let copy = copy_data(&cluster, 2);
-    cluster.members[2].start(false);
-    // Nodes store the watermarks of their peers together with other writes, at most once per second.
-    for _ in 0..40 {
-        put_with_retry(&cluster, cluster.members[2].clients, put("k", "original")).await;
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-
     cluster.members.iter_mut().for_each(|member| member.kill());
-    replace_data(&cluster, 2, &copy);
+
+    // The others cannot tell this disk from a copy of it. Its new address is recorded only on its own side.
+    let port = free_port();
+    cluster.members[2].set(&format!("listen.peers=127.0.0.1:{port}"));
     cluster.members[2].start(false);
     cluster.await_status(2, "it runs", |_| true).await;
     recover(&cluster, "--lost dc1 --yes --accept-risk lost-writes").await;
-    add_node(&mut cluster, "").await;
-    cluster.members[2..].iter_mut().for_each(|member| member.kill());
-    cluster.members[..2].iter_mut().for_each(|member| member.start(false));
+    run(&cluster, &format!("member update n3 --address 127.0.0.1:{port}")).await;
 
-    // First a new member of the recovered side connects, and then the copy itself, from another address.
-    let arguments = cluster.members[2].arguments.clone();
-    cluster.members[2].set(&format!("listen.peers=127.0.0.1:{}", free_port()));
-    for index in [3, 2] {
-        cluster.members[index].start(false);
-        let peer = format!("peer={}", index + 1);
-        for member in &cluster.members[..2] {
-            let is_report = |line: &str| line.contains("ignoring a peer's recovery") && line.contains(&peer);
-            let has_ignored = async || member.read_log().lines().any(is_report).then_some(());
-            cluster.until("the record is ignored", has_ignored).await;
-            put_with_retry(&cluster, member.clients, put("k", "later")).await;
-        }
+    cluster.members[..2].iter_mut().for_each(|member| member.start(false));
+    await_split_brain(&cluster, &[0, 1], &format!("node 3 at 127.0.0.1:{port}")).await;
+    await_split_brain(&cluster, &[2], "is not fenced").await;
+    for member in &cluster.members[..2] {
+        put_with_retry(&cluster, member.clients, put("k", "original")).await;
     }
 
-    // At the node's own address, this is a real recovery from a volume snapshot.
-    cluster.members[2].kill();
-    cluster.members[2].arguments = arguments;
-    cluster.members[2].start(false);
+    // An administrator declares that n3 has moved. The fenced node passes nothing on.
+    cluster.members[0].kill();
+    cluster.members[0].dial(3, port);
+    cluster.members[0].start(false);
     await_fenced(&cluster, 0).await;
-    await_fenced(&cluster, 1).await;
+    cluster.members[1].kill();
+    cluster.members[1].start(false);
+    await_split_brain(&cluster, &[1], "node 3 at").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

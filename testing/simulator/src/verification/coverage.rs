@@ -384,6 +384,8 @@ counted! {
         SecondOutage = "a quorum was lost again after a rejoin",
         /// A running lost node was fenced.
         LostNodeFenced = "a running lost node was fenced",
+        /// A node ignored a recovery on a copy of a disk.
+        RehearsalIgnored = "a recovery on a copy of a disk was ignored",
         /// A surviving leader was asked to demote the lost nodes.
         LostNodesDemoted = "a surviving leader was asked to demote the lost nodes",
         /// The lost nodes rejoined.

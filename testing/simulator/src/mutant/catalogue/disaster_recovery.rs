@@ -74,13 +74,6 @@ pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
             expected: Elsewhere(RecoveryFence),
         },
         CatalogueEntry {
-            name: "copied-disk-fences",
-            title: "A fence from a copy of a disk",
-            change: "A node acts on a recovery although it remembers newer states of all the survivors' disks.",
-            outcome: "An exercise on a copy stops the original cluster while the copied node is down.",
-            expected: Elsewhere(RecoveryFence),
-        },
-        CatalogueEntry {
             name: "recovery-forgets-loss",
             title: "A loss hidden by the first attempt",
             change: "A repeated recovery does not inherit the possible loss of an unfinished one.",
@@ -170,6 +163,13 @@ pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
             change: "A repeated rejoin restores the earlier quorum system again.",
             outcome: "An administrator has replaced that system, because it can lose acknowledged writes.",
             expected: Killed(RejoinOnce),
+        },
+        CatalogueEntry {
+            name: "copied-disk-fences",
+            title: "A fence from a copy of a disk",
+            change: "A node acts on a recovery that no member has confirmed at its recorded address.",
+            outcome: "An exercise on a copy of one disk stops the original cluster.",
+            expected: Killed(RecoveryFence),
         },
     ],
 };

@@ -1,7 +1,7 @@
 //! The partition between the lost nodes and the survivors, and the fence that replaces it (R14).
 
-use control::recovery::PeerRecordEffect;
-use quorum::NodeSet;
+use control::recovery::{PeerRecordEffect, RecordRecipient, RecordSource, RecoveryRecord};
+use quorum::{Configuration, NodeSet};
 
 use super::{OutageEvent, hosts};
 use crate::node_index::NodeIndex;
@@ -92,8 +92,16 @@ impl Cluster {
         let Some(record) = record.filter(|_| self.responds(from) && self.responds(to)) else {
             return Ok(());
         };
-        let disk = self.member(to);
-        let effect = self.outage.participants[to.index()].on_peer_record(&record, disk, false);
+        // No node moves, so each responds at the address that a configuration has for it.
+        let member = self.configuration_at(to).member(from.node());
+        let address = member.map(|member| member.address.clone());
+        let source = RecordSource {
+            node: from.node(),
+            address: address.as_deref(),
+        };
+        let Some(effect) = self.deliver_record(&record, source, to) else {
+            return Ok(());
+        };
         self.trace
             .line(|| format!("{:?} {to} gets {record:?} from {from}: {effect:?}", self.now));
         if effect == PeerRecordEffect::Continue {
@@ -108,5 +116,30 @@ impl Cluster {
         );
         self.tally.coverage.hit(CoveragePoint::LostNodeFenced);
         self.halt(to)
+    }
+
+    /// R14, R22: returns what a node concludes from a record, or `None` if it ignores it.
+    pub(super) fn deliver_record(
+        &mut self,
+        record: &RecoveryRecord,
+        source: RecordSource,
+        to: NodeIndex,
+    ) -> Option<PeerRecordEffect> {
+        let disk = self.member(to);
+        let recipient = RecordRecipient {
+            disk,
+            is_empty: false,
+            cluster: self.configuration_at(to),
+            record: self.outage.participants[to.index()].record(),
+        };
+        if !recipient.accepts(record, source) {
+            return None;
+        }
+        Some(self.outage.participants[to.index()].on_peer_record(record, disk, false))
+    }
+
+    /// Returns the newest configuration that a node knows. A sealed node has no core, so the ledger stands in for it.
+    fn configuration_at(&self, host: NodeIndex) -> &Configuration {
+        self.known_configuration(host).unwrap_or(self.oracle.ledger().newest())
     }
 }

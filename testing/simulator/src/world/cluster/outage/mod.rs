@@ -1,10 +1,11 @@
-//! Runs that lose a quorum, and recover from that with the procedure of [`control::recovery`] (R11 to R20).
+//! Runs that lose a quorum, and recover from that with the procedure of [`control::recovery`] (R11 to R22).
 //!
 //! | module | content |
 //! |---|---|
 //! | [`commands`] | the administrator, who repeats the command, and the executor of each coordinator |
 //! | [`survivors`] | the executor of each participant |
 //! | [`fence`] | the partition, and the handshakes between generations |
+//! | [`rehearsal`] | a recovery on a copy of a disk, before the outage |
 //! | [`verdict`] | compares the recovered log with the ledger, which then follows it |
 //! | [`revisions`] | compares the revisions of all histories |
 //! | [`offline`] | merges the disks of both sides |
@@ -13,6 +14,7 @@
 mod commands;
 mod fence;
 mod offline;
+mod rehearsal;
 mod rejoin;
 mod revisions;
 mod survivors;
@@ -207,6 +209,7 @@ impl Cluster {
 
     /// Loses random nodes until the others lack a quorum, or only one is left.
     fn begin_outage(&mut self) -> CheckResult {
+        self.rehearse_recovery()?;
         let lagging = self.let_node_lag()?;
         for host in hosts(self.nodes_where(|node| node.shut_down) | self.outage.halted) {
             self.lose(host)?;

@@ -161,7 +161,7 @@ impl Cluster {
         }
     }
 
-    fn summarize(&self, host: NodeIndex) -> ReplicaSummary {
+    pub(super) fn summarize(&self, host: NodeIndex) -> ReplicaSummary {
         let node = &self.nodes[host.index()];
         let machine = match &node.process {
             Some(process) => &process.machine,
