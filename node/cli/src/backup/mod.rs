@@ -27,7 +27,6 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 
-pub(crate) use self::point::parse_time;
 use crate::output::exit_code;
 use crate::work_directory::clean_up_on_signal;
 

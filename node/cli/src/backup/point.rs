@@ -68,6 +68,6 @@ pub(super) fn target_at_end(name: &str, end: Point, last_slot: Slot) -> Target {
     Target::Slot(end.slot)
 }
 
-pub(crate) fn parse_time(text: &str) -> Result<Timestamp, TimeError> {
+fn parse_time(text: &str) -> Result<Timestamp, TimeError> {
     Timestamp::parse(text, Timestamp::now())
 }

@@ -7,6 +7,7 @@ mod convert;
 mod decrypted;
 mod download;
 mod keyspace;
+mod node;
 mod save;
 mod source;
 
@@ -14,8 +15,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, bail};
+use archive::Timestamp;
 use backup::{BackupDirectory, BackupFileError, BackupSummary};
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use settings::{Settings, SettingsLayers, permissions, restored};
 use storage::journal::Identity;
 
@@ -23,13 +25,14 @@ use self::bucket::LocalCopy;
 use self::convert::ConvertArgs;
 use self::decrypted::with_plaintext;
 use self::keyspace::RestoreTarget;
+use self::node::{NodeRestore, parse_restore_time};
 use self::save::SaveArgs;
 use super::environment::environment;
 use super::start::path_as_str;
 use crate::backup_summary::print_summary;
 use crate::bucket_flags::BucketFlags;
 use crate::output::exit_code;
-use crate::restore::RevisionBump;
+use crate::restore::{AccessOptions, RevisionBump};
 
 /// Backs up and restores keyspaces, verifies backup files, and converts etcd backups
 #[derive(Debug, Args)]
@@ -44,8 +47,7 @@ Examples:
   synod snapshot status monday.snap --identity backup.key -o json
   synod snapshot restore monday.snap --keyspace orders --home eu-west-1
   synod snapshot restore monday.snap --keyspace orders --regions eu-west-1,eu-central-1 --backup none
-  synod snapshot restore monday.snap --settings new.toml --data-dir /var/lib/synod-new
-  synod snapshot restore monday.snap --settings new.toml --bump-revision 1000000000 --mark-compacted
+  synod snapshot restore monday.snap --settings new.toml --data-dir /var/lib/synod-new --restore-time 2026-12-26T10:15:00Z
   synod snapshot convert etcd.db orders.snap
   synod snapshot convert monday.snap monday.db --to etcd
 
@@ -54,13 +56,15 @@ A backup has every write that was acknowledged before the command began, so `sav
 Files and directories may be s3://, gs://, az:// or file:// URLs. The backup then passes through TMPDIR, as does the plaintext of an \
 encrypted backup that is read.
 
+A restored keyspace continues above all revisions that clients have seen, without its history. It keeps the logins, \
+client CA and regions of its original, or `restore` names the flags that decide.
+
 With --keyspace, `restore` writes into a running cluster. The keyspace must be missing or empty, and rejects clients \
-until the restore is complete. If the command is interrupted, run it again. Once any keyspace is restricted to regions, \
-a new one needs --regions or --all-nodes.
+until the restore is complete. If the command is interrupted, run it again.
 
 With --settings, `restore` prepares one node of a new cluster, which needs a new name and new certificates. Use the \
-same file and flags for every node, and then start the nodes without --bootstrap. Nodes that were restored \
-differently reject each other.
+same file, flags and --restore-time for every node, and then start the nodes without --bootstrap. Nodes that were \
+restored differently reject each other.
 
 Exit codes: 0 success; 1 a keyspace was not saved, the file is damaged, or the restore failed.")]
 pub(super) struct Arguments {
@@ -89,6 +93,10 @@ struct StatusArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("protected")
+    .args(["root_password_file", "no_auth", "own_ca"])
+    .multiple(true)
+    .conflicts_with("settings"))]
 struct RestoreArgs {
     /// A snapshot or an etcd backup. With --keyspace it may be a directory of backups, in which case the newest is used
     file: PathBuf,
@@ -104,11 +112,14 @@ struct RestoreArgs {
     /// The member to restore, by number or name [default: from the settings]
     #[arg(long)]
     node: Option<String>,
+    /// The present time, from which the new revision follows. Several nodes need it, and all the same value
+    #[arg(long, value_name = "TIME", value_parser = parse_restore_time)]
+    #[arg(conflicts_with_all = ["keyspace", "keep_revisions", "bump_revision", "mark_compacted"])]
+    restore_time: Option<Timestamp>,
     #[command(flatten)]
     bump: RevisionBump,
-    /// Restores the data without the requirement of its own client CA, so that the clients of `default` can reach it
-    #[arg(long)]
-    shared_ca: bool,
+    #[command(flatten)]
+    access: AccessOptions,
     #[command(flatten)]
     bucket: BucketFlags,
     #[command(flatten, next_help_heading = "With --keyspace")]
@@ -172,19 +183,19 @@ fn resolve_with(path: &Path, pick: PickBackup) -> Result<PathBuf> {
 }
 
 fn restore(args: &RestoreArgs) -> Result<BackupSummary> {
-    let bump = args.bump.amount()?;
+    let (bump, access) = (args.bump.stated()?, args.access.load()?);
     match (&args.keyspace, &args.settings) {
         (Some(name), _) => read_backup(&resolve_backup(&args.file)?, &args.bucket, |file| {
-            args.target.restore(name, file, bump, args.shared_ca)
+            args.target.restore(name, file, bump, &access)
         }),
-        (None, Some(settings)) => restore_node(args, settings, bump),
+        (None, Some(settings)) => restore_node(args, settings, bump, access.own_ca == Some(false)),
         (None, None) => Err(anyhow!(
             "give a keyspace with --keyspace, or a node's settings with --settings"
         )),
     }
 }
 
-fn restore_node(args: &RestoreArgs, settings: &Path, bump: u64) -> Result<BackupSummary> {
+fn restore_node(args: &RestoreArgs, settings: &Path, stated: Option<u64>, shared_ca: bool) -> Result<BackupSummary> {
     // Apply the environment as the node does, because a pod's settings may come from variables.
     let mut layers = SettingsLayers::new()
         .with_file(settings)?
@@ -210,8 +221,20 @@ fn restore_node(args: &RestoreArgs, settings: &Path, bump: u64) -> Result<Backup
     if bucket::parse_url(&args.file)?.is_some_and(|url| bucket::is_directory(&url)) {
         bail!("give the URL of one backup that ends with .snap, so that every node is restored from the same one");
     }
+    let options = NodeRestore {
+        members: settings.genesis.members(),
+        stated,
+        time: args.restore_time,
+        shared_ca,
+        all_nodes: args.target.placement.choice().regions.is_some(),
+    };
     let summary = read_backup(&args.file, &args.bucket, |file| {
-        Ok(backup::restore(file, &settings, bump, args.shared_ca, identity)?)
+        backup::restore(
+            file,
+            &settings,
+            |saved, omitted| options.decide(saved, omitted),
+            identity,
+        )
     })?;
     eprintln!(
         "note: the new cluster has no named admin tokens and no revoked certificates. Use the token in admin.token_file, \

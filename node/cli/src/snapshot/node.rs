@@ -13,6 +13,16 @@ use crate::restore::choose_bump;
 /// How far the clocks of two machines may differ.
 const MAX_CLOCK_SKEW: Duration = Duration::from_mins(10);
 
+/// Parses `--restore-time`. A relative time would differ between the nodes.
+pub(super) fn parse_restore_time(text: &str) -> Result<Timestamp> {
+    let time = Timestamp::parse(text, Timestamp::now())?;
+    ensure!(
+        Timestamp::parse(text, Timestamp::from_unix_seconds(0)).ok() == Some(time),
+        "all nodes need the same value, so give a date and time, such as {time}"
+    );
+    Ok(time)
+}
+
 /// The options that all nodes of a restored cluster must share.
 pub(super) struct NodeRestore<'a> {
     pub(super) members: &'a [Member],
