@@ -2783,6 +2783,32 @@ tests:
         exp_samples:
           - value: 0
             labels: '{}'
+  - name: SynodClientMemory fires
+    interval: 1m
+    input_series:
+      - series: "synod_client_memory_used_bytes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "800x60"
+      - series: "synod_client_memory_limit_bytes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1000x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodClientMemory",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 21m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodClientMemory silent
+    interval: 1m
+    input_series:
+      - series: "synod_client_memory_used_bytes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "700x60"
+      - series: "synod_client_memory_limit_bytes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1000x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodClientMemory",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 21m
+        exp_samples:
+          - value: 0
+            labels: '{}'
   - name: SynodOpenFiles fires
     interval: 1m
     input_series:

@@ -551,6 +551,14 @@ spec:
           annotations:
             summary: "{{ $labels.node }} uses {{ $value | humanize1024 }}B of memory, which is far above its budget or close to its limit."
             runbook_url: dashboards/runbooks/SynodMemoryHigh.md
+        - alert: SynodClientMemory
+          expr: "synod_client_memory_used_bytes / synod_client_memory_limit_bytes > 0.75"
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: "{{ $labels.node }} has used {{ $value | humanizePercentage }} of its memory for connections and watches, and may reject new ones."
+            runbook_url: dashboards/runbooks/SynodClientMemory.md
         - alert: SynodOpenFiles
           expr: "process_open_fds{job=\"synod\"} / process_max_fds{job=\"synod\"} > 0.8"
           for: 10m

@@ -1289,6 +1289,15 @@ spec:
       for: 5m
       labels:
         severity: warning
+    - alert: SynodClientMemory
+      annotations:
+        runbook_url: dashboards/runbooks/SynodClientMemory.md
+        summary: '{{ $labels.node }} has used {{ $value | humanizePercentage }} of
+          its memory for connections and watches, and may reject new ones.'
+      expr: synod_client_memory_used_bytes / synod_client_memory_limit_bytes > 0.75
+      for: 5m
+      labels:
+        severity: warning
     - alert: SynodOpenFiles
       annotations:
         runbook_url: dashboards/runbooks/SynodOpenFiles.md
