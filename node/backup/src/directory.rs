@@ -1,13 +1,18 @@
 //! A directory of backups, each named by its start time and its store: `backup-20261121T231500Z-STORE.snap`.
 //!
-//! The name has the store, because an encrypted file or an object in cold storage cannot be read to find it.
+//! The name has the store, because an encrypted file or an object in cold storage cannot be read to find it. A name
+//! without a store comes from release 0.7.0 or earlier. Such a file belongs to a store only if the store's next backup
+//! continues it, as far as the headers of both files show.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
+use storage::snapshot::SnapshotHeader;
 use time::{Date, Duration, Month, OffsetDateTime};
 
+use super::file::read_header;
 use super::{BackupFileError, StoreId};
 
 const PREFIX: &str = "backup-";
@@ -17,19 +22,43 @@ const PARTIAL_SUFFIX: &str = ".snap.part";
 /// The length of a timestamp such as `20261121T231500Z`. In this format, names sort chronologically.
 const TIMESTAMP_LEN: usize = 16;
 
+type HeaderReader = Rc<dyn Fn(&Path) -> Option<SnapshotHeader>>;
+type Entry = (BackupName, PathBuf);
+
 /// A directory of backups. Other files in it are ignored.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct BackupDirectory {
     dir: PathBuf,
+    read_header: HeaderReader,
+}
+
+/// The result of [`BackupDirectory::prune`].
+#[derive(PartialEq, Eq, Debug, Default)]
+pub struct PruneSummary {
+    /// The files that were removed.
+    pub removed: Vec<PathBuf>,
+    /// The number of backups that stay because they may belong to another store.
+    pub others: usize,
 }
 
 impl BackupDirectory {
     /// Opens an existing directory.
     pub fn open(dir: &Path) -> Result<BackupDirectory, BackupFileError> {
-        if dir.is_dir() {
-            Ok(BackupDirectory { dir: dir.to_owned() })
-        } else {
-            Err(BackupFileError::NotDirectory(dir.to_owned()))
+        if !dir.is_dir() {
+            return Err(BackupFileError::NotDirectory(dir.to_owned()));
+        }
+        Ok(BackupDirectory {
+            dir: dir.to_owned(),
+            read_header: Rc::new(|path| read_header(File::open(path).ok()?)),
+        })
+    }
+
+    /// Sets how the first bytes of a backup are read, for a directory whose files only stand for remote objects.
+    #[must_use]
+    pub fn with_remote_content(self, read_start: impl Fn(&Path) -> Option<Vec<u8>> + 'static) -> BackupDirectory {
+        BackupDirectory {
+            dir: self.dir,
+            read_header: Rc::new(move |path| read_header(read_start(path)?.as_slice())),
         }
     }
 
@@ -66,9 +95,16 @@ impl BackupDirectory {
     /// Returns the path of the newest backup, unless it may be of another store than an older one. That store may be an
     /// empty replacement of the one that the user needs.
     pub fn newest_of_only_store(&self) -> Result<PathBuf, BackupFileError> {
+        let all = self.list(SUFFIX)?;
+        let last_store = all.last().and_then(|(name, _)| name.store);
         let mut newest = BTreeMap::new();
-        for (name, path) in self.list(SUFFIX)? {
-            newest.insert(name.store, path.file_name().unwrap_or_default().display().to_string());
+        for (index, (name, path)) in all.iter().enumerate() {
+            let store = match name.store {
+                Some(store) => (Some(store), None),
+                None if last_store.is_some_and(|store| self.is_continued(path, &all[index..], store)) => continue,
+                None => (None, (self.read_header)(path).map(|header| header.origin.cluster_id.0)),
+            };
+            newest.insert(store, path.file_name().unwrap_or_default().display().to_string());
         }
         if newest.len() > 1 {
             let mut names = Vec::from_iter(newest.into_values());
@@ -78,19 +114,27 @@ impl BackupDirectory {
         self.newest()
     }
 
-    /// Returns the number of backups whose names do not have this store.
-    pub fn count_others(&self, store: StoreId) -> Result<usize, BackupFileError> {
-        let all = self.list(SUFFIX)?;
-        Ok(all.iter().filter(|(name, _)| name.store != Some(store)).count())
-    }
-
     /// Removes all but the newest `keep` backups of `store`, and its incomplete backups that are older than the newest.
-    /// Returns the removed files.
-    pub fn prune(&self, store: StoreId, keep: usize) -> Result<Vec<PathBuf>, BackupFileError> {
-        let (mut old, mut parts) = (self.list(SUFFIX)?, self.list(PARTIAL_SUFFIX)?);
-        old.retain(|(name, _)| name.store == Some(store));
-        let newest = old.last().map(|(name, _)| name.time);
+    pub fn prune(&self, store: StoreId, keep: usize) -> Result<PruneSummary, BackupFileError> {
+        let all = self.list(SUFFIX)?;
+        let mut old = Vec::new();
+        for (index, entry) in all.iter().enumerate() {
+            let (later, (name, path)) = (&all[index..], entry);
+            // A replacement of the same name overtakes its predecessor at some time. Only the store's first backup
+            // tells them apart, and that may be gone once the store has more than `keep`.
+            let has_first = || later.iter().filter(|(name, _)| name.store == Some(store)).count() <= keep;
+            let is_own = match name.store {
+                Some(named) => named == store,
+                None => has_first() && self.is_continued(path, later, store),
+            };
+            if is_own {
+                old.push(entry.clone());
+            }
+        }
+
+        let (others, newest) = (all.len() - old.len(), old.last().map(|(name, _)| name.time));
         old.truncate(old.len().saturating_sub(keep));
+        let mut parts = self.list(PARTIAL_SUFFIX)?;
         parts.retain(|(name, _)| name.store == Some(store) && Some(name.time) < newest);
 
         let removed = Vec::from_iter(old.into_iter().chain(parts).map(|(_, path)| path));
@@ -100,11 +144,22 @@ impl BackupDirectory {
                 cause,
             })?;
         }
-        Ok(removed)
+        Ok(PruneSummary { removed, others })
+    }
+
+    /// Returns whether the first backup of `store` among the `later` ones continues the backup at `path`.
+    fn is_continued(&self, path: &Path, later: &[Entry], store: StoreId) -> bool {
+        let next = later.iter().find(|(name, _)| name.store == Some(store));
+        let headers = next.and_then(|(_, next)| Some(((self.read_header)(path)?, (self.read_header)(next)?)));
+        headers.is_some_and(|(old, new)| {
+            old.origin.cluster_id == new.origin.cluster_id
+                && old.progress.applied <= new.progress.applied
+                && old.progress.revision <= new.progress.revision
+        })
     }
 
     /// Returns the backup files with this suffix, oldest first.
-    fn list(&self, suffix: &str) -> Result<Vec<(BackupName, PathBuf)>, BackupFileError> {
+    fn list(&self, suffix: &str) -> Result<Vec<Entry>, BackupFileError> {
         let failed = BackupFileError::io(&self.dir);
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.dir).map_err(failed)? {
@@ -158,9 +213,73 @@ fn parse_time(text: &str) -> Option<OffsetDateTime> {
 
 #[cfg(test)]
 mod tests {
+    use paxos::{ClusterId, Slot};
+    use quorum::Epoch;
+    use storage::machine::ApplyProgress;
+    use storage::snapshot::SnapshotOrigin;
+
     use super::*;
 
     const STORE: StoreId = StoreId(0xa1);
+
+    /// Opens a directory whose files have a cluster ID and a slot as their content.
+    fn open_with_text_headers(dir: &Path) -> BackupDirectory {
+        let read_header = |path: &Path| {
+            let text = fs::read_to_string(path).ok()?;
+            let (cluster, slot) = text.split_once(' ')?;
+            Some(SnapshotHeader {
+                origin: SnapshotOrigin {
+                    cluster: "shop".to_owned(),
+                    cluster_id: ClusterId(cluster.parse().ok()?),
+                    epoch: Epoch(1),
+                },
+                progress: ApplyProgress {
+                    applied: Slot(slot.parse().ok()?),
+                    ..ApplyProgress::START
+                },
+                estimated_rows: 0,
+            })
+        };
+        BackupDirectory {
+            dir: dir.to_owned(),
+            read_header: Rc::new(read_header),
+        }
+    }
+
+    fn add(backups: &BackupDirectory, store: Option<StoreId>, content: &str) -> PathBuf {
+        let path = backups.next_path(OffsetDateTime::UNIX_EPOCH, store).expect("listed");
+        fs::write(&path, content).expect("written");
+        path
+    }
+
+    #[test]
+    fn a_backup_without_a_store_is_pruned_only_if_the_first_backup_of_the_store_continues_it() {
+        // The store overtakes the slot 15 with its second backup.
+        for (content, is_own) in [("7 10", true), ("8 10", false), ("7 15", false), ("encrypted", false)] {
+            let directory = tempfile::tempdir().expect("a directory");
+            let backups = open_with_text_headers(directory.path());
+            let old = add(&backups, None, content);
+            for run in 1..=5 {
+                let new = add(&backups, Some(STORE), &format!("7 {}", run * 10));
+                if run == 1 {
+                    assert_eq!(backups.newest_of_only_store().ok(), is_own.then_some(new), "{content}");
+                }
+                assert_eq!(backups.prune(STORE, 2).expect("pruned").others, usize::from(!is_own));
+                assert_eq!(old.exists(), !is_own || run == 1, "{content}, run {run}");
+            }
+        }
+    }
+
+    #[test]
+    fn backups_without_a_store_are_told_apart_by_their_cluster_ids() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let backups = open_with_text_headers(directory.path());
+        let [_, newest] = ["7 1", "7 2"].map(|content| add(&backups, None, content));
+        assert_eq!(backups.newest_of_only_store().ok(), Some(newest));
+        add(&backups, None, "8 3");
+        let chosen = backups.newest_of_only_store();
+        assert!(matches!(chosen, Err(BackupFileError::SeveralStores(_))), "{chosen:?}");
+    }
 
     #[test]
     fn pruning_removes_old_backups_of_one_store_and_keeps_other_files() {
@@ -198,12 +317,9 @@ mod tests {
             fs::write(beside(name), "x").expect("written");
         }
         assert_eq!(backups.newest().expect("a backup"), made[3]);
-        assert_eq!(
-            backups.prune(STORE, 2).ok(),
-            Some(vec![made[0].clone(), made[1].clone(), beside(dead)])
-        );
-        assert_eq!(backups.prune(STORE, 2).ok(), Some(vec![]));
-        assert_eq!(backups.count_others(STORE).ok(), Some(2));
+        let removed = vec![made[0].clone(), made[1].clone(), beside(dead)];
+        assert_eq!(backups.prune(STORE, 2).ok(), Some(PruneSummary { removed, others: 2 }));
+        assert!(backups.prune(STORE, 2).expect("pruned").removed.is_empty());
         assert!(made[2].exists() && made[3].exists());
         assert!(kept.iter().all(|name| beside(name).exists()));
     }

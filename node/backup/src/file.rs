@@ -1,7 +1,7 @@
 //! Reads and verifies a snapshot file.
 
 use std::fs::File;
-use std::io::Read as _;
+use std::io::Read;
 use std::path::Path;
 
 use serde::Serialize;
@@ -74,6 +74,18 @@ pub(super) fn scan(
     }
     let summary = decoder.finish().map_err(invalid)?;
     Ok((facts(&summary, keys.keys(), bytes), summary.header))
+}
+
+/// Returns the header of a snapshot, or `None` if its first chunk is unreadable, encrypted or damaged.
+pub(super) fn read_header(mut file: impl Read) -> Option<SnapshotHeader> {
+    let (mut decoder, mut buffer) = (Decoder::default(), vec![0; READ_BUFFER_BYTES]);
+    while decoder.header().is_none() {
+        let count = file.read(&mut buffer).ok().filter(|count| *count > 0)?;
+        decoder
+            .feed(&buffer[..count], &mut |_| Ok(()), &mut |_, _| Ok(()))
+            .ok()?;
+    }
+    decoder.header().cloned()
 }
 
 /// Builds the summary of a verified snapshot with this number of keys and this file size.

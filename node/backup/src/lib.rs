@@ -37,7 +37,7 @@ pub use accounts::AuthData;
 use backup_file::BackupFile;
 pub use convert::{ConvertOptions, ConvertSummary, ConvertTarget, ProgressCallback, convert};
 pub use decoder::{DecodeError, Decoder};
-pub use directory::BackupDirectory;
+pub use directory::{BackupDirectory, PruneSummary};
 pub use encoder::Encoder;
 pub use error::{BackupFileError, RecoverError};
 pub use export::{EtcdBackupSummary, Exporter};

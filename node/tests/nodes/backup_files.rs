@@ -175,6 +175,47 @@ async fn pruning_keeps_the_backups_of_other_stores() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backups_of_earlier_releases_are_restored_and_pruned_with_their_own_store() {
+    let cluster = Cluster::start(1, "majority").await;
+    run(&cluster, "keyspace create orders --home region-1").await;
+    put_with_retry(&cluster, cluster.members[0].clients, put("k", "v")).await;
+    let [local, bucket] = ["local", "bucket"].map(|name| cluster.directory.path().join(name));
+    let url = format!("file://{}", bucket.display());
+
+    for (dir, target, copy) in [(&local, "local", "one"), (&bucket, url.as_str(), "two")] {
+        fs::create_dir(dir).expect("a directory");
+        let save_as_released = async |day: u8, keyspace: &str| {
+            let file = dir.join(format!("backup-2020010{day}T000000Z.snap"));
+            run(
+                &cluster,
+                &format!("snapshot save {} --keyspace {keyspace}", file.display()),
+            )
+            .await;
+            file
+        };
+        let save = format!("snapshot save --keyspace default --keep 2 --out {target}");
+        let own = [
+            save_as_released(2, "default").await,
+            save_as_released(3, "default").await,
+        ];
+        run(&cluster, &save).await;
+        assert_eq!(own.each_ref().map(|file| file.exists()), [false, true], "{target}");
+        run(&cluster, &format!("snapshot restore {target} --keyspace {copy}")).await;
+
+        let other = save_as_released(1, "orders").await;
+        let output = synod(&cluster, &words(&save)).await;
+        assert!(output_text(&output).contains("may be of another store"), "{output:?}");
+        assert!(
+            other.exists() && !own[1].exists() && list(dir).len() == 3,
+            "{:?}",
+            list(dir)
+        );
+        let restore = format!("snapshot restore {target} --keyspace unknown");
+        assert_refused(&cluster, &restore, "several stores").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_saved_cluster_is_the_one_that_the_environment_names() {
     let mut cluster = Cluster::prepare_as("named", 1, "majority");
     cluster.bootstrap().await;

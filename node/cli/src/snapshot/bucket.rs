@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
 use archive::{ArchiveReader, BucketUrl};
@@ -19,6 +20,8 @@ use crate::output::progress_bar;
 use crate::work_directory::work_directory;
 
 const READ_BYTES: u64 = 4 << 20;
+/// How much of an object is read to find its header, which is in the first chunk.
+const START_BYTES: u64 = 2 * storage::snapshot::CHUNK_BYTES as u64;
 const PROGRESS: &str = "{bar:24} {bytes} of {total_bytes}, {bytes_per_sec}";
 
 /// Returns the URL in an argument, or `None` if the argument is a local path.
@@ -48,8 +51,9 @@ impl LocalCopy {
                 return LocalCopy::of(&reader, &name, size);
             }
         }
-        let reader = flags.open(url)?;
-        let newest = match pick(&BackupDirectory::open(list_names(&reader)?.path())?) {
+        let reader = Rc::new(flags.open(url)?);
+        let (backups, _dir) = open_directory(&reader)?;
+        let newest = match pick(&backups) {
             Err(BackupFileError::NoBackup(_)) => bail!("{url} is neither a backup nor a directory with backups"),
             newest => newest?,
         };
@@ -98,9 +102,8 @@ pub(super) fn add_to(
     keep: Option<u32>,
     fetch: &FetchBackup<'_>,
 ) -> Result<SavedBackup> {
-    let reader = open_for_writing(url, flags)?;
-    let (bucket, names) = (reader.bucket(), list_names(&reader)?);
-    let backups = BackupDirectory::open(names.path())?;
+    let reader = Rc::new(open_for_writing(url, flags)?);
+    let (bucket, (backups, _dir)) = (reader.bucket(), open_directory(&reader)?);
     let mut saved = fetch(&Destination::Directory(backups.clone()))?;
     upload(&reader, &saved.file)?;
     saved.file = bucket.url_of(file_name(&saved.file)?).into();
@@ -121,13 +124,21 @@ fn open_for_writing(url: &BucketUrl, flags: &BucketFlags) -> Result<ArchiveReade
 }
 
 /// Creates a directory with an empty file for each `.snap` object, so that [`BackupDirectory`] can choose among them.
-fn list_names(reader: &ArchiveReader) -> Result<TempDir> {
+fn open_directory(reader: &Rc<ArchiveReader>) -> Result<(BackupDirectory, TempDir)> {
     let parse = |name: &str| name.ends_with(".snap").then(|| name.to_owned());
     let dir = work_directory(None)?;
     for object in reader.block_on(reader.bucket().list("", "", parse))? {
         fs::write(dir.path().join(&object.name), "").context(object.name)?;
     }
-    Ok(dir)
+
+    let reader = Rc::clone(reader);
+    let read_start = move |path: &Path| {
+        let (bucket, name) = (reader.bucket(), file_name(path).ok()?);
+        let size = reader.block_on(bucket.size(name)).ok()??;
+        let start = reader.block_on(bucket.get_range(name, 0..size.min(START_BYTES)));
+        start.ok().map(Vec::from)
+    };
+    Ok((BackupDirectory::open(dir.path())?.with_remote_content(read_start), dir))
 }
 
 /// Uploads a file under its own name.

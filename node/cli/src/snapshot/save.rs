@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use admin_api::BACKUP_PATH;
 use anyhow::{Context, Result, bail};
-use backup::{BackupDirectory, STORE_HEADER, StoreId};
+use backup::{BackupDirectory, PruneSummary, STORE_HEADER, StoreId};
 use clap::{ArgGroup, Args};
 use client::connection::{LoginOptions, TlsOptions};
 use client::survey::admin::{self, AdminCredentials, in_keyspace};
@@ -232,16 +232,15 @@ impl SaveArgs {
             }
             let result = attempt(name);
             if result.1.is_none() && !regions.is_empty() {
-                eprintln!("{name} is on {place}: add one to --endpoints, or run one job per region with --region");
+                eprintln!("{name} is on {place}: --endpoints needs one of them, or use --region for a job per region");
             }
             results.push(result);
         }
 
-        print_saved(
-            results
-                .iter()
-                .filter_map(|(name, saved)| Some((name.as_str(), saved.as_ref()?))),
-        );
+        let saved = results
+            .iter()
+            .filter_map(|(name, saved)| Some((name.as_str(), saved.as_ref()?)));
+        print_saved(saved);
         let failed = results.iter().filter(|(_, saved)| saved.is_none());
         let failed = Vec::from_iter(failed.map(|(name, _)| name.as_str())).join(", ");
         if !failed.is_empty() {
@@ -260,11 +259,11 @@ pub(super) fn prune(backups: &BackupDirectory, saved: Origin, keep: Option<u32>)
         eprintln!("note: no backup is removed, because the node has not identified its store");
         return Ok(Vec::new());
     };
-    let others = backups.count_others(store)?;
+    let PruneSummary { removed, others } = backups.prune(store, keep as usize)?;
     if others > 0 {
-        eprintln!("note: --keep ignores the backups without this store's ID {store} in their names ({others})");
+        eprintln!("note: --keep ignores the backups that may be of another store than {store} ({others})");
     }
-    Ok(backups.prune(store, keep as usize)?)
+    Ok(removed)
 }
 
 /// Returns the admin endpoints of a keyspace on these nodes.
