@@ -121,7 +121,7 @@ fn write_files(
 ) -> Result<()> {
     let place = |name: &str| dir.join(format!("{name}.snap"));
     let named = || dir.display().to_string();
-    std::fs::create_dir_all(dir).with_context(named)?;
+    settings::permissions::create_directories(dir).with_context(named)?;
     let work = work_directory(Some(dir))?;
     let rebuilt = rebuild_all(args, live, reader, histories, work.path(), omissions)?;
     for one in &rebuilt {
