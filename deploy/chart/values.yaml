@@ -128,7 +128,8 @@ backup:
   # The CronJob's schedule, in UTC. Setting it enables backups.
   schedule: ""
   enabled: null
-  # all: every keyspace that is on the nodes of this region; the nodes restart once to get an admin token.
+  # all: every keyspace. The job fails if one is placed outside this region. The nodes restart once to get a token.
+  # region: the same, but without the keyspaces that are placed elsewhere, which need a job in one of their regions.
   # default: only the keyspace `default`.
   # Empty means all, unless the topology configures backups itself.
   keyspaces: ""

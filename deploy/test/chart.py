@@ -114,6 +114,10 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
     (BACKUP | {"restore": {"a": "a", "b": "b"}, "restoreFlags": {"b": ["--regions=eu,us", "--backup=none"]}}, [], {
         f"{RESTORE} initContainers 0 args 8": None, f"{RESTORE} containers 0 args 8": "--regions=eu,us",
     }),
+    ({"topology": "nested-3x3/ap-northeast-1", "backup": {"keyspaces": "region"}}, [], {
+        f"{JOB} initContainers 0 args 4": "--all-keyspaces",
+        f"{JOB} initContainers 0 args 5": "--region=ap-northeast-1",
+    }),
     (BACKUP | {"restore": {"a": "a"}, "restoreIdentitySecret": "keys"}, [], {
         f"{RESTORE} containers 0 args 8": "--identity=/etc/synod/identity/identity", f"{RESTORE} volumes 2 secret secretName": "keys",
     }),

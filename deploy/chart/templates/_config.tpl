@@ -249,7 +249,9 @@ times in ASCII.
       {{- fail (printf "backup.schedule: %q is not minute, hour, day, month and weekday, such as \"0 */6 * * *\"" $given.schedule) }}
     {{- end }}
     {{- $_ := set $backup "keepClaim" true }}
-    {{- if $given.keyspaces | default (ternary "all" "" (not $byDefault)) | eq "all" }}{{ $_ := set $backup "allKeyspaces" true }}{{ end }}
+    {{- $keyspaces := $given.keyspaces | default (ternary "all" "" (not $byDefault)) }}
+    {{- if has $keyspaces (list "all" "region") }}{{ $_ := set $backup "allKeyspaces" true }}{{ end }}
+    {{- if eq $keyspaces "region" }}{{ $_ := set $backup "onlyRegion" true }}{{ end }}
     {{- if or (not $byDefault) $values.storage.preset $values.storage.class }}
       {{- $_ := set $backup "class" (ternary "" $config.storage.class (eq $config.storage.preset "local")) }}
     {{- end }}

@@ -68,6 +68,9 @@ spec:
                 {{- end }}
                 {{- if .backup.allKeyspaces }}
                 - --all-keyspaces
+                {{- if .backup.onlyRegion }}
+                - --region={{ .region }}
+                {{- end }}
                 - --token-file=/etc/synod/operators/token
                 {{- range until (max 3 .initialNodes | int) }}
                 - --endpoint=synod-{{ . }}.synod-peers.{{ $.namespace }}.svc:7480

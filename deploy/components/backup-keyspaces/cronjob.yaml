@@ -17,7 +17,7 @@ spec:
                 - --keep=28
                 - --all-keyspaces
                 - --token-file=/etc/synod/operators/token
-                # The first node that responds is used. A smaller region has only some of these pods.
+                # The first node that has a quorum is used. A smaller region has only some of these pods.
                 - --endpoint=synod-0.synod-peers.synod.svc:7480
                 - --endpoint=synod-1.synod-peers.synod.svc:7480
                 - --endpoint=synod-2.synod-peers.synod.svc:7480
@@ -29,7 +29,7 @@ spec:
                   mountPath: /etc/synod/operators
                   readOnly: true
           containers:
-            # `save` has already verified each file, and fails unless it has saved all keyspaces of this region.
+            # `save` has already verified each file, and fails unless it has saved all keyspaces.
             - name: verify
               args:
                 - snapshot
