@@ -12,7 +12,7 @@ alerting:
         - targets: ["127.0.0.1:9093"]
 scrape_configs:
   - job_name: synod
-    # For a cluster of `synod init --tls`: copy its ca/ca.pem into the directory of this file.
+    # For a cluster of `synod init` with TLS: copy its ca/ca.pem into the directory of this file.
     # Without TLS, delete the next three lines.
     scheme: https
     tls_config:

@@ -234,6 +234,7 @@ impl InitReport {
                 "\n\nThe nodes reject clients without a certificate. Issue one for each application:"
             )?;
             write!(f, "\n  synod certs client --dir {root} --name NAME")?;
+            write!(f, "\nTo use passwords instead, see docs/operating/security.md.")?;
         } else if self.tls {
             write!(f, "\n\nTo make clients log in:")?;
             for command in ["user add root", "user grant-role root root", "auth enable"] {
