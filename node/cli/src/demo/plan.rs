@@ -238,6 +238,7 @@ impl DemoPlan {
     pub(super) fn issue_certificates(&self, dir: &Path) -> Result<()> {
         let layout = self.layout("majority", dir);
         let ca = layout.create_ca()?;
+        layout::ignore_secrets(dir)?;
         ca.write(dir, false)?;
         for node in &layout.nodes {
             layout.write_certificates(node, &ca, dir)?;
