@@ -162,7 +162,8 @@ impl ClusterDirectory {
         let Some(present) = bundle::parse(&bundle::read_or_empty(&path)?).into_iter().next() else {
             return Ok(None);
         };
-        let is_own = !self.node_dirs.is_empty() && present.is_issued_by_synod && self.is_issuer_of(&present);
+        let is_from_init = !self.node_dirs.is_empty() || self.installation.is_some();
+        let is_own = is_from_init && present.is_issued_by_synod && self.is_issuer_of(&present);
         if !is_own || self.read_revoked()?.contains_key(&present.serial) {
             return Ok(None);
         }

@@ -50,7 +50,7 @@ use system::{derive_system, parse_system};
 /// Writes the certificates and settings of a new cluster, or of more nodes
 ///
 /// Each node gets a directory with its certificate, its settings and the admin token; with --kubernetes, each region
-/// gets the Helm chart's values and secrets. On machines other than localhost, both ports use TLS and clients need a
+/// gets the Helm chart's values and secrets. Except on localhost, both ports use TLS and clients need a
 /// certificate; the first is ca/client-root.pem. The CA's key is kept apart, .gitignore keeps all secrets out of Git,
 /// and prometheus.yaml scrapes all nodes. The command prints what the cluster will survive and how to start it. It
 /// overwrites no node's files. Only --add-node and --add-region contact a cluster, in Kubernetes at --endpoints. They
@@ -79,8 +79,8 @@ pub(super) struct Arguments {
     #[arg(long)]
     tls: bool,
     /// Admits clients without a certificate, so that whoever reaches the client port can read and change all keys.
-    /// Both ports use plaintext, unless you add --tls
-    #[arg(long, conflicts_with_all = ["add_node", "add_region", "kubernetes"])]
+    /// Both ports use plaintext, unless you add --tls or --kubernetes
+    #[arg(long, conflicts_with_all = ["add_node", "add_region"])]
     insecure: bool,
     /// Serves each keyspace as NAME.DOMAIN, and adds *.DOMAIN to the certificates. With TLS, each keyspace can get
     /// its own client CA without a restart. With --kubernetes, it is instead the domain of the peer addresses, which
