@@ -37,7 +37,7 @@ async fn an_exported_file_is_edited_repeatedly_but_undoes_no_other_change() {
         assert!(complaint.contains(reason), "{complaint}");
         assert_eq!(&read(), text);
     }
-    write(&fs::read_to_string(&cluster.members[0].settings()).expect("the node's settings"));
+    write(&fs::read_to_string(cluster.members[0].settings()).expect("the node's settings"));
     let complaint = run_failing(&cluster, &words(APPLY)).await;
     assert!(
         complaint.contains("settings file") && complaint.contains("would remove n4"),
