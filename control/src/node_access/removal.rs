@@ -7,6 +7,9 @@
 use quorum::{Member, NodeId};
 use storage::machine::{AccessCommand, AccessRecords, NodeRevocation};
 
+/// How many seconds before its issue a certificate of `synod certs` becomes valid.
+const BACKDATING_SECONDS: i64 = 3600;
+
 /// The number of removals that are remembered. The rest of the records' capacity is left for revocations.
 const MAX_REMOVALS: usize = AccessRecords::MAX_REVOKED_NODES / 2;
 
@@ -24,9 +27,10 @@ pub enum RejoinError {
     PartlyRevoked(NodeId),
 }
 
-/// Returns the commands that record the removal of `node` at the Unix time `now`.
+/// Returns the commands that record the removal of `node` at the Unix time `now`. `in_use` is the time from which the
+/// node's certificate is valid, if the node is connected.
 #[must_use]
-pub fn record_removal(records: &AccessRecords, node: NodeId, now: i64) -> Vec<AccessCommand> {
+pub fn record_removal(records: &AccessRecords, node: NodeId, now: i64, in_use: Option<i64>) -> Vec<AccessCommand> {
     let present = records.revoked_nodes.get(&node);
     let mut commands = Vec::new();
 
@@ -36,8 +40,10 @@ pub fn record_removal(records: &AccessRecords, node: NodeId, now: i64) -> Vec<Ac
         commands.extend(oldest.map(|(node, _)| AccessCommand::AllowNode { node: *node }));
     }
 
+    // A backdated certificate from after the removal can be told from the old one only if that is known.
+    let limit = in_use.map_or(now, |in_use| (in_use + 1).max(now - BACKDATING_SECONDS));
     let revocation = NodeRevocation {
-        revoked_at: present.map_or(now, |present| present.revoked_at.max(now)),
+        revoked_at: present.map_or(limit, |present| present.revoked_at.max(limit)),
         issued_before: present.map_or(NodeRevocation::NO_CERTIFICATES, |present| present.issued_before),
     };
     commands.push(AccessCommand::RevokeNode { node, revocation });
@@ -76,7 +82,12 @@ mod tests {
     const NODE: NodeId = NodeId(4);
 
     fn remove(records: &mut AccessRecords, node: NodeId, now: i64) {
-        for command in record_removal(records, node, now) {
+        let commands = record_removal(records, node, now, None);
+        apply(records, commands);
+    }
+
+    fn apply(records: &mut AccessRecords, commands: Vec<AccessCommand>) {
+        for command in commands {
             match command {
                 AccessCommand::RevokeNode { node, revocation } => records.revoked_nodes.insert(node, revocation),
                 AccessCommand::AllowNode { node } => records.revoked_nodes.remove(&node),
@@ -94,6 +105,18 @@ mod tests {
         assert_eq!(check_rejoin(&records, &[], NODE, 100), Ok(()));
         assert_eq!(check_rejoin(&records, &[member(4, 'a')], NODE, 99), Ok(()));
         assert_eq!(check_rejoin(&records, &[], NodeId(5), 99), Ok(()));
+    }
+
+    #[test]
+    fn a_backdated_certificate_is_new_only_if_it_is_later_than_the_one_in_use() {
+        let now = 10_000;
+        for (in_use, first_admitted) in [(0, now - BACKDATING_SECONDS), (9_000, 9_001), (now + 5, now + 6)] {
+            let mut records = AccessRecords::default();
+            let commands = record_removal(&records, NODE, now, Some(in_use));
+            apply(&mut records, commands);
+            let is_admitted = |issued_at| check_rejoin(&records, &[], NODE, issued_at).is_ok();
+            assert_eq!([first_admitted - 1, first_admitted].map(is_admitted), [false, true]);
+        }
     }
 
     #[test]

@@ -71,7 +71,8 @@ impl OmittedSettings {
     pub(super) fn add_row(&mut self, key: &[u8], value: &[u8]) -> Result<(), TablesError> {
         self.policy = KeyspacePolicy::from_row(key, value)?.unwrap_or(self.policy);
         if let Some(records) = AccessRecords::from_row(key, value) {
-            self.revoked_nodes.extend(records.revoked_nodes.into_keys());
+            let revoked = (records.revoked_nodes.iter()).filter(|(_, record)| record.covers_certificates());
+            self.revoked_nodes.extend(revoked.map(|(node, _)| *node));
         }
         if let Some((keyspaces, placement)) = Keyspaces::from_row(key, value) {
             self.placement = placement.map(|placed| placed.rule.clone());

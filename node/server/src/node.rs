@@ -158,8 +158,8 @@ impl Node {
             Ok(store)
         };
         let group = Group::start(self.parts.clone(), settings.clone(), me, registry, open_store)?;
-        let handles = &group.handles;
-        handles.requests.record_removals_in(handles.current_state.clone());
+        let (state, transport) = (group.handles.current_state.clone(), self.parts.transport.clone());
+        group.handles.requests.record_removals_in(state, transport);
         Ok((group, roster.expect("the store was opened")))
     }
 

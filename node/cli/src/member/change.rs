@@ -75,8 +75,8 @@ pub(super) fn set_role_and_remove(
         for Member { node, .. } in &removed {
             // Programs read the last line of standard output.
             eprintln!(
-                "node {node} cannot join again until `synod member allow {node}`. If others can get its key: synod \
-                 member revoke {node}"
+                "node {node} cannot join again with its present certificate. If others can get its key: synod member \
+                 revoke {node}"
             );
         }
     }

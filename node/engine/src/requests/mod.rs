@@ -48,6 +48,7 @@ pub use change_filter::ChangeFilter;
 pub use change_lock::{ChangeLock, ConfirmedLock};
 pub use error::RequestError;
 pub(crate) use readiness::decode_vote_check;
+use removals::RemovalRecorder;
 use request::{CoreRequest, LeaderQuery, ProposeRequest, ReadBarrier, ReconfigureRequest};
 pub use transfer::TransferError;
 use waiters::PendingRequest;
@@ -56,7 +57,6 @@ pub use waiters::{CoreResponse, PendingRequests};
 use base::clock::Clock;
 use status::NodeStatus;
 
-use crate::current_state::StateHandle;
 use crate::usage::traffic::TrafficSampler;
 
 /// How long a request keeps waiting after the core's deadline. This gives the core time to report its own error, which
@@ -80,8 +80,8 @@ struct RequestHandleInner {
     early: Semaphore,
     status: watch::Sender<Arc<NodeStatus>>,
     change_filter: OnceLock<ChangeFilter>,
-    /// The state that has the records of removed members, if this is the log of `default`.
-    removal_records: OnceLock<Arc<StateHandle>>,
+    /// Set only in the log of `default`.
+    removal_recorder: OnceLock<RemovalRecorder>,
     assessor: OnceLock<AssessorLink>,
     traffic: Arc<TrafficSampler>,
 }
@@ -174,7 +174,7 @@ pub fn open(clock: Clock, capacity: usize, status: NodeStatus) -> (RequestHandle
         early: Semaphore::new(capacity),
         status,
         change_filter: OnceLock::new(),
-        removal_records: OnceLock::new(),
+        removal_recorder: OnceLock::new(),
         assessor: OnceLock::new(),
         traffic: Arc::default(),
     });

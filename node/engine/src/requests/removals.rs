@@ -9,17 +9,25 @@ use paxos::{ChangeRejection, RejectionReason};
 use quorum::Configuration;
 use tokio::time::Instant;
 use tracing::warn;
+use transport::Transport;
 use transport::wire::ACCESS_RECORDS_SINCE;
 
 use super::{RequestError, RequestHandle};
 use crate::current_state::StateHandle;
 use crate::peer_versions::{self, VersionError};
 
+/// What a log needs to record the removals of its members.
+pub(super) struct RemovalRecorder {
+    state: Arc<StateHandle>,
+    /// Knows the certificates that the members use.
+    transport: Transport,
+}
+
 impl RequestHandle {
     /// Makes this log record the removals of its members. `state` is its state. Only `default` has such records.
-    pub fn record_removals_in(&self, state: Arc<StateHandle>) {
+    pub fn record_removals_in(&self, state: Arc<StateHandle>, transport: Transport) {
         // The result can be ignored, because this is called only once, when the log is opened.
-        let _ = self.shared.removal_records.set(state);
+        let _ = self.shared.removal_recorder.set(RemovalRecorder { state, transport });
     }
 
     /// Records the members that `next` removes, and returns the rest of `timeout`. The caller's change lock keeps the
@@ -29,7 +37,7 @@ impl RequestHandle {
         next: &Configuration,
         timeout: Duration,
     ) -> Result<Duration, RequestError> {
-        let Some(state) = self.shared.removal_records.get() else {
+        let Some(RemovalRecorder { state, transport }) = self.shared.removal_recorder.get() else {
             return Ok(timeout);
         };
         let deadline = Instant::now() + timeout;
@@ -64,7 +72,8 @@ impl RequestHandle {
         self.read_barrier(remaining()).await?;
         for node in removed {
             let records = state.access().ok_or(RequestError::StateIncomplete)?;
-            for command in record_removal(&records, node, unix_time().as_secs().cast_signed()) {
+            let in_use = transport.certificate_of(node).map(|used| used.issued_at);
+            for command in record_removal(&records, node, unix_time().as_secs().cast_signed(), in_use) {
                 self.propose(command.encode(), remaining()).await?;
             }
         }

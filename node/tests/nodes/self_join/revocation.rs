@@ -45,6 +45,23 @@ async fn a_removed_node_joins_again_only_once_it_is_allowed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_removed_node_joins_again_with_a_new_certificate() {
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], SELF_JOIN_SETTINGS);
+    cluster.bootstrap().await;
+    let create = ["keyspace", "create", "orders", "--home=region-1"];
+    run_until(&cluster, &create, "is led from").await;
+    run_ok(&cluster, &["member", "remove", "n3", "--accept-risk=one-node-stops"]).await;
+    cluster.members[2].kill();
+
+    // The certificate's validity begins before the removal.
+    let identity = Identity::new("test", NodeId(3), "region-3").expect("valid");
+    issue_for_seconds(&cluster.directory.path().join("certs"), &identity, 3600);
+    std::fs::remove_dir_all(cluster.members[2].data()).expect("it has run");
+    cluster.members[2].start(false);
+    await_voter(&cluster, 3, 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_revoked_node_joins_again_only_with_a_newer_certificate_that_was_allowed() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], SELF_JOIN_SETTINGS);
     cluster.bootstrap().await;
