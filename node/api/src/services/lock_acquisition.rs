@@ -9,8 +9,8 @@
 //! A call that repeats an earlier one therefore continues with the same key and place in the queue. So a node that
 //! stops serving leaves the key of a waiting call, and [redirects](redirect) the call, if its client will repeat it.
 //!
-//! A call that has waited is authorized again when it becomes the first. The local users suffice for that: this node has
-//! applied the deletion of the last predecessor, and so every change of permissions before it.
+//! U13: a call that has waited is authorized again when it becomes the first. The local users suffice for that: this
+//! node has applied the deletion of the last predecessor, and so every change of permissions before it.
 
 use std::time::Duration;
 
@@ -130,7 +130,7 @@ impl Api {
         };
         let first = wait.await.map_err(redirect_if_unavailable)?;
 
-        // A version without a predecessor has held the lock since it was written, and the log has authorized that write.
+        // U13: a version without a predecessor has held the lock since its write, which the log has authorized.
         if let Err(denial) = auth.check()
             && let Some(version) = written
             && self.may_be_cleaned_up(entry, version).await?

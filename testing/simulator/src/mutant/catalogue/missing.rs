@@ -35,4 +35,8 @@ pub const BUGS_WITHOUT_MUTANTS: &[BugWithoutMutant] = &[
         "a value is damaged in transit",
         "frames and records carry checksums: tests of `node` and `storage`",
     ),
+    missing(
+        "a waiting lock is not authorized again (U13)",
+        "tests of `node` revoke a permission during the wait",
+    ),
 ];
