@@ -5,6 +5,7 @@
 //! down during that check, so each node applies [`check_join`] itself.
 
 pub mod client_ca;
+pub mod revocation_lists;
 #[cfg(test)]
 mod tests;
 

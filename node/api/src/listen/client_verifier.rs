@@ -8,7 +8,7 @@
 //! * An expired certificate in the CA file is not trusted.
 //! * A certificate revocation list (CRL) can revoke certificates. Revoking a CA certificate also revokes all
 //!   certificates that it issued, directly or indirectly.
-//! * While the list of a CA is unusable, nothing below that CA is accepted.
+//! * U14: while the list of a CA is unusable, nothing below that CA is accepted.
 
 use std::sync::Arc;
 
@@ -88,7 +88,7 @@ pub(super) fn parse_certificate<'c>(
 }
 
 /// Returns whether one of these CAs signed the certificate directly.
-pub(super) fn is_signed_by(certificate: &X509Certificate<'_>, cas: &[CertificateDer<'_>]) -> bool {
+fn is_signed_by(certificate: &X509Certificate<'_>, cas: &[CertificateDer<'_>]) -> bool {
     cas.iter().flat_map(parse_certificate).any(|ca| {
         ca.subject().as_raw() == certificate.issuer().as_raw()
             && certificate.verify_signature(Some(ca.public_key())).is_ok()

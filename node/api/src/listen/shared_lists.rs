@@ -1,26 +1,25 @@
 //! Reads the revocation lists of a whole node for one of its ports: those of both ports, and of all keyspaces.
 //!
-//! While a list is unusable, the revocations of its CA are unknown, so no port and no keyspace trusts that CA.
+//! U14: while a list is unusable, the revocations of its CA are unknown, so no port and no keyspace trusts that CA.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::{fs, slice};
 
+use control::serving::revocation_lists::UnusableListOrigin;
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 use settings::{ClientCa, CredentialDirectory, PortTlsSettings};
 use transport::trust::TrustedCas;
 use transport::trust_file::{RevocationList, TrustFile};
 
-use super::client_verifier::{is_signed_by, parse_certificate};
+use super::client_verifier::parse_certificate;
 use super::revocations::have_same_key;
 use super::tenants;
 
 /// The files whose lists apply to a port.
 pub(super) struct SharedLists {
-    /// The port's own certificate.
-    certificate: PathBuf,
     ports: Vec<ClientCa>,
     directory: Option<CredentialDirectory>,
     loaded: Mutex<BTreeMap<PathBuf, LoadedFile>>,
@@ -58,8 +57,8 @@ impl LoadedFile {
         }
     }
 
-    /// Returns whether the file should have revocations that cannot be read. A loaded list outlasts one failure, because
-    /// that read may have met a copy in progress.
+    /// Returns whether the file should have revocations that cannot be read. A loaded list outlasts one failure,
+    /// because that read may have met a copy in progress.
     fn has_unusable_list(&self, is_list: bool) -> bool {
         if self.lists.is_empty() {
             is_list
@@ -98,7 +97,6 @@ impl SharedLists {
     pub(super) fn new(files: &PortTlsSettings) -> SharedLists {
         let other = &files.other_port;
         SharedLists {
-            certificate: files.certificate.clone(),
             ports: files.client_ca.iter().chain(&other.client_ca).cloned().collect(),
             directory: files.keyspace_ca_dir.clone().or_else(|| other.keyspace_ca_dir.clone()),
             loaded: Mutex::default(),
@@ -132,10 +130,8 @@ impl SharedLists {
         for (path, file) in loaded.iter() {
             shared.lists.extend(file.lists.iter().cloned());
 
-            let ca_file = self.find_ca_file(path);
-            if file.has_unusable_list(ca_file.is_some()) {
-                let beside = loaded.get(ca_file.as_ref().unwrap_or(path));
-                let cas = self.find_cas(file, beside.map_or(&[], |file| &file.certificates), &loaded);
+            if file.has_unusable_list(self.find_ca_file(path).is_some()) {
+                let cas = self.find_distrusted(path, &loaded);
                 if !cas.is_empty() {
                     shared.unknown.insert(path.clone(), cas);
                 }
@@ -144,35 +140,31 @@ impl SharedLists {
         shared
     }
 
-    /// Returns the CAs to which an unusable list belongs. `beside` are those in the CA file that it was installed with.
-    fn find_cas(
-        &self,
-        list: &LoadedFile,
-        beside: &[CertificateDer<'static>],
-        loaded: &BTreeMap<PathBuf, LoadedFile>,
-    ) -> Vec<CertificateDer<'static>> {
+    /// Returns the CAs to which the unusable list at `path` belongs.
+    fn find_distrusted(&self, path: &Path, loaded: &BTreeMap<PathBuf, LoadedFile>) -> Vec<CertificateDer<'static>> {
+        let ca_file = self.find_ca_file(path);
+        let beside = loaded.get(ca_file.as_deref().unwrap_or(path));
+        let installed_with = beside.map(|file| file.certificates.clone()).unwrap_or_default();
+
         // During a rotation, the new key also signs the revocations of the old one, which has the same name.
         let is_signer = |der: &&CertificateDer<'static>| {
             parse_certificate(der).is_ok_and(|ca| {
-                let mut named = list.lists.iter().filter(|list| list.has_issuer(ca.subject()));
-                named.any(|list| beside.contains(der) || list.may_be_signed_by(&ca))
+                let mut named = loaded[path].lists.iter().filter(|list| list.has_issuer(ca.subject()));
+                named.any(|list| installed_with.contains(der) || list.may_be_signed_by(&ca))
             })
         };
         let all = loaded.values().flat_map(|file| &file.certificates);
-        let signers = Vec::from_iter(all.filter(is_signer).cloned());
-        if !signers.is_empty() {
-            return signers;
-        }
+        let signers = all.filter(is_signer).cloned().collect();
 
-        // A tenant's file may also have the cluster's CA, for the administrators. The list is then that of the others.
-        let own = fs::read(&self.certificate).ok();
-        let own = own.and_then(|own| TrustFile::parse(&own).ok()).unwrap_or_default();
-        let is_own_issuer = |ca: &CertificateDer<'_>| {
-            let mut chain = own.certificates.iter().flat_map(parse_certificate);
-            chain.any(|certificate| is_signed_by(&certificate, slice::from_ref(ca)))
+        let has_list = |der: &CertificateDer<'static>| {
+            let mut lists = loaded.values().flat_map(|file| &file.lists);
+            parse_certificate(der).is_ok_and(|ca| lists.any(|list| list.may_be_signed_by(&ca)))
         };
-        let others = Vec::from_iter(beside.iter().filter(|ca| !is_own_issuer(ca)).cloned());
-        if others.is_empty() { beside.to_vec() } else { others }
+        let origin = UnusableListOrigin {
+            signers,
+            installed_with,
+        };
+        origin.find_distrusted(has_list)
     }
 
     /// Returns the path of the port's or keyspace's CA file, if `list` is that of its revocation list.

@@ -42,7 +42,7 @@ pub fn certificate_warnings(settings: &Settings) -> Vec<String> {
     });
     let mut certificates = [inventory::list_peer(&peer, now), inventory::list_ports(&ports, now)].concat();
     RenewalHistory::load(&settings.data_dir).update(&mut certificates, now);
-    let keyspace_cas = ports.iter().flatten().flat_map(PortTls::keyspace_ca_warnings);
+    let keyspace_cas = ports[0].iter().flat_map(PortTls::keyspace_ca_warnings);
     let due = certificates
         .iter()
         .filter(|certificate| certificate.level(now) > ExpiryLevel::Valid);

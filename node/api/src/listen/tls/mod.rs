@@ -142,12 +142,13 @@ impl PortTls {
         }
     }
 
-    /// Describes each file of `client_tls.keyspace_ca_dir` that is unused, or closes a keyspace.
+    /// Describes each file of `client_tls.keyspace_ca_dir` that is unused, or because of which clients are rejected.
     #[must_use]
     pub fn keyspace_ca_warnings(&self) -> Vec<String> {
         let configs = self.configs();
         let unused = configs.contents.keyspaces.problems();
-        configs.describe_closed().chain(unused).collect()
+        let rejections = configs.describe_closed().chain(configs.describe_distrusted());
+        rejections.chain(unused).collect()
     }
 
     /// Returns the files with an unusable revocation list, whose CA this node therefore does not trust.

@@ -101,6 +101,9 @@ pub(super) fn build_configs(
     }));
     let port_cas = parse_ca_file(&content.ca, &InstalledFor::Port, &mut revocations);
     let revocations = Arc::new(revocations);
+    for list in content.shared.unknown.keys() {
+        error!(file = %list.display(), "revocation list cannot be used, rejecting the clients of its CA");
+    }
 
     let mut verifiers = BTreeMap::new();
     let mut build_verifier = |tenant: Option<&String>, cas: TrustedCas, required| {

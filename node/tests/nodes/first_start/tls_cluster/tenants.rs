@@ -228,9 +228,13 @@ fn a_revocation_holds_wherever_its_ca_is_trusted_and_an_unusable_list_is_reporte
     shop.await_output(STATUS, 1, "orders.crl: it holds no revocation list");
     assert!(!shop.put_into("copy", "orders/client-leaked"));
 
-    // After a restart, the list's CA is not known. It is taken to be the tenant's, although `orders` trusts two.
+    // After a restart, the list's CA is not known. Of the two that `orders` trusts, the other one has a usable list.
     drop(node);
-    shop.run("synod certs client --dir shop --name other --offline");
+    for name in ["other", "gone"] {
+        shop.run(&format!("synod certs client --dir shop --name {name} --offline"));
+    }
+    shop.run("synod certs revoke --dir shop --name gone --offline");
+    shop.shell("cp shop/ca/crl.pem shop/n1/certificates/keyspaces/copy.crl");
     let _node = shop.start(0, settings);
     until("the client of the other CA is accepted", || {
         shop.put_into("copy", "shop/ca/client-other").then_some(())
@@ -262,7 +266,8 @@ fn settings_check_names_the_unusable_files_of_tenants() {
     );
     let found = warnings();
     let same_ca = "good are rejected: the revocation list of its CA";
-    for (index, file) in ["empty.pem", same_ca, "list.crl", "misnamed.crt"]
+    let on_ports = "list.crl is unusable, so the clients of its CA are rejected";
+    for (index, file) in ["empty.pem", same_ca, "list.crl", "misnamed.crt", on_ports]
         .into_iter()
         .enumerate()
     {

@@ -129,7 +129,11 @@ function tlsWarnings({ verdict }) {
     title: "A node advertises a wrong client URL.",
     text: `${name} advertises ${advertised}, but its port requires TLS. Run: synod member update ${name} --client-url ${expected}`,
   }));
-  return [...expiring, ...urls];
+  const lists = (verdict?.unusable_lists ?? []).map(({ file, nodes }) => ({
+    title: "A revocation list is unusable.",
+    text: `On ${list(nodes)}, the clients of its CA are rejected. Install ${file} again.`,
+  }));
+  return [...lists, ...expiring, ...urls];
 }
 
 export function showVerdict(root, view) {
