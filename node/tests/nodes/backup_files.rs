@@ -242,19 +242,22 @@ async fn the_saved_cluster_is_the_one_that_the_environment_names() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_files_are_private_whatever_the_umask() {
-    let mut cluster = Cluster::prepare_with(1, "majority", &[], "[backup]\ninterval = \"100ms\"\n");
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], "[backup]\ninterval = \"100ms\"\n");
     let out = cluster.directory.path().join("out");
     fs::create_dir(&out).expect("a directory");
     let url = format!("file://{}", out.display());
     // A shell runs this before it starts the node.
-    cluster.members[0].ulimit = Some("-c 0 && umask 0".into());
+    for member in &mut cluster.members {
+        member.ulimit = Some("-c 0 && umask 0".into());
+    }
     cluster.set(&format!("backup.url={url}/archive"));
     cluster.bootstrap().await;
     let revision = put_with_retry(&cluster, cluster.members[0].clients, put("k", "secret")).await;
     let is_archived =
         |backup: &status::BackupStatus| backup.last_base.is_some() && backup.archived_revision >= revision;
+    let leader = cluster.leader().await;
     cluster
-        .await_status(0, "the write is archived", |status| {
+        .await_status(leader, "the write is archived", |status| {
             status.backup.as_ref().is_some_and(is_archived)
         })
         .await;
@@ -282,7 +285,9 @@ async fn backup_files_are_private_whatever_the_umask() {
         "recover --unsafe --settings {settings} --from {} --out rescued/one.snap",
         data.display()
     );
-    cluster.members[0].stop();
+    for member in &mut cluster.members {
+        member.stop();
+    }
     run(&recover);
 
     for path in list(&out) {
