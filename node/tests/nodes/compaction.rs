@@ -155,3 +155,17 @@ async fn compaction_by_age_counts_the_running_time_of_earlier_processes() {
         .await_status(0, "the compaction", |status| status.compacted == 5)
         .await;
 }
+
+/// The node checks when it starts, and thus before it leads. The next check is a day away.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_compaction_that_cannot_be_committed_is_retried_before_the_next_check() {
+    let settings = "[compaction]\nmode = \"revisions\"\nkeep = 5\ninterval = \"24h\"\n";
+    let mut cluster = Cluster::prepare_with(1, "majority", &[], settings);
+    cluster.bootstrap().await;
+    let last = write(&cluster, 20).await;
+    cluster.members[0].stop();
+    cluster.members[0].start(false);
+    cluster
+        .await_status(0, "the compaction", |status| status.compacted == last - 5)
+        .await;
+}

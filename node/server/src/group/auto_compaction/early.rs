@@ -26,8 +26,8 @@ use super::schedule::CompactionSchedule;
 use super::shortage::{Shortage, SpaceLimit, resolved_alarms, scan_pause};
 use crate::group::quota_alarm::encode_disarm;
 
-/// The history that no shortage takes away, so that watches can resume and paginated reads can finish. Kubernetes' own
-/// compaction keeps as much.
+/// The history that no shortage takes away, so that watches can resume and paginated reads can finish. Kubernetes
+/// compacts at the revision of five minutes ago, which would fail if that revision were already compacted.
 const MIN_AGE: Duration = Duration::from_secs(300);
 
 /// How often the space is checked.
@@ -47,6 +47,8 @@ pub(super) struct EarlyCompaction<'c> {
     /// Set between step 1 and step 2, to the time when the wait ends.
     settled_at: Option<Instant>,
     measurement: Option<Measurement>,
+    /// The room that was left when the steps last ended without a compaction.
+    room_when_finished: Option<i64>,
 }
 
 /// The latest scan.
@@ -66,6 +68,7 @@ impl<'c> EarlyCompaction<'c> {
             released: 0,
             settled_at: None,
             measurement: None,
+            room_when_finished: None,
         }
     }
 
@@ -102,9 +105,14 @@ impl<'c> EarlyCompaction<'c> {
             return Ok(());
         }
         let Some(room) = shortages.iter().map(|shortage| shortage.room).min() else {
-            self.settled_at = None;
+            (self.settled_at, self.room_when_finished) = (None, None);
             return Ok(());
         };
+        let is_stable = |before| shortages.iter().all(|shortage| shortage.is_stable_since(before));
+        if self.room_when_finished.is_some_and(is_stable) {
+            return Ok(());
+        }
+        self.room_when_finished = None;
         let compacted = reader.progress().compacted;
         if reader.collected_revision() < compacted {
             return Ok(());
@@ -116,6 +124,7 @@ impl<'c> EarlyCompaction<'c> {
             return self.release_space(status, &shortages).await;
         }
         let Some(newest) = newest.filter(|newest| *newest > compacted) else {
+            self.room_when_finished = Some(room);
             return Ok(());
         };
         let is_outdated = |last: &Measurement| {
@@ -171,6 +180,7 @@ impl<'c> EarlyCompaction<'c> {
         let choose = |it: Shortage| Some((it.choose_revision(&measurement.sizes, compacted)?, it));
         let choices = Shortage::find_all(&status).into_iter().filter_map(choose);
         let Some((revision, shortage)) = choices.max_by_key(|(revision, _)| *revision) else {
+            self.room_when_finished = Some(measurement.room);
             return;
         };
         match self.compactor.compact(revision).await {

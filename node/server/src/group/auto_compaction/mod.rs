@@ -28,13 +28,13 @@ use status::Role;
 use storage::machine::{Command, Compact, Reader};
 use storage::tables::RocksTables;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
 use self::early::EarlyCompaction;
 use self::schedule::CompactionSchedule;
 
-/// The pause after a compaction that was not committed, for example because the queues were full.
+/// The pause after a compaction that was not committed, for example because the queues were full or no node led.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Compacts the history of one keyspace.
@@ -64,6 +64,7 @@ impl Compactor {
         let mut schedule = CompactionSchedule::new(compaction.keep);
         let (resumed_at, started_at) = (schedule.load(dir), self.clock.now());
         loop {
+            let next_check = Instant::now() + compaction.interval;
             let progress = self.reader.progress();
             let sampled_at = schedule.sampled_at();
             let due = schedule.observe(resumed_at + self.clock.now().since(started_at), progress.revision.0);
@@ -71,15 +72,26 @@ impl Compactor {
                 schedule.save(dir).await;
             }
 
-            let status = self.requests.status();
-            let may_compact = status.role == Role::Leader && !status.is_quarantined();
-            let mut pause = compaction.interval;
-            if let Some(revision) = due.filter(|revision| may_compact && *revision > progress.compacted)
-                && self.compact(revision).await.is_err()
-            {
-                pause = pause.min(RETRY_DELAY);
+            if let Some(revision) = due {
+                self.compact_with_retries(revision, next_check).await;
             }
-            sleep(pause).await;
+            sleep_until(next_check).await;
+        }
+    }
+
+    /// Tries until the store is compacted at `revision`, or until `deadline`. A follower only waits, so that it
+    /// continues at once if it is elected.
+    async fn compact_with_retries(&self, revision: i64, deadline: Instant) {
+        while self.reader.progress().compacted < revision {
+            let status = self.requests.status();
+            if status.role == Role::Leader && !status.is_quarantined() && self.compact(revision).await.is_ok() {
+                return;
+            }
+            let retry_at = Instant::now() + RETRY_DELAY;
+            if retry_at >= deadline {
+                return;
+            }
+            sleep_until(retry_at).await;
         }
     }
 

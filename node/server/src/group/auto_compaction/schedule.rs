@@ -1,7 +1,7 @@
 //! Tracks the age of revisions, and decides which of them the retention still covers.
 //!
-//! The ages are saved in a file, so that restarts do not reset them. They count only the time in which the node has run,
-//! so a wrong wall clock cannot cause an early compaction, and the loss of the file only delays one.
+//! The ages are saved in a file, so that restarts do not reset them. They count only the time in which the node has
+//! run, so a wrong wall clock cannot cause an early compaction, and the loss of the file only delays one.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -14,7 +14,8 @@ use tracing::warn;
 
 use crate::number_file;
 
-/// The name of the file in the log's directory. Each row is a sample: the running time in nanoseconds, and the revision.
+/// The name of the file in the log's directory. Each row is a sample: the running time in nanoseconds, and the
+/// revision.
 const FILE: &str = "REVISION-AGES";
 
 /// The maximum number of samples. With this many, age-based retention is accurate to a thousandth of the configured

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base::space::resume_threshold;
 use quorum::NodeId;
-use status::{NodeStatus, Role};
+use status::{CORRUPT, NodeStatus, Role};
 use storage::machine::{Alarm, Alarms};
 
 use super::history::HistorySizes;
@@ -46,6 +46,7 @@ impl Shortage {
             || status.restoring
             || status.sealed
             || status.handed_back
+            || status.has_alarm(CORRUPT)
             || status.is_quarantined()
             || status.is_left_behind_by_space();
         if cannot_compact {
@@ -86,6 +87,12 @@ impl Shortage {
         })
     }
 
+    /// Returns whether the shortage is neither urgent, nor much worse than when it had `earlier_room`. A store whose
+    /// live data is near a limit would otherwise be rewritten and scanned after every regular compaction.
+    pub(super) fn is_stable_since(&self, earlier_room: i64) -> bool {
+        self.room > self.margin / 4 && self.room > earlier_room / 4 * 3
+    }
+
     /// Returns the earliest revision that frees enough, or else all that there is. Returns `None` if that is too little
     /// to help. The store is now compacted at `compacted`, which may be later than at the time of the scan.
     pub(super) fn choose_revision(&self, history: &HistorySizes, compacted: i64) -> Option<i64> {
@@ -113,7 +120,9 @@ pub(super) fn scan_pause(took: Duration, room_at_scan: i64, room: i64) -> Durati
 /// Stores differ in size, so each member decides on its own alarm. The leader decides for those that cannot.
 pub(super) fn resolved_alarms(status: &NodeStatus, alarms: &Alarms) -> Vec<u64> {
     let quota = signed(status.quota_bytes());
-    if quota == 0 || status.restoring || quota - signed(status.store_bytes) < quota / NEGLIGIBLE_DIVISOR / 2 {
+    let has_room = quota > 0 && quota - signed(status.store_bytes) >= quota / NEGLIGIBLE_DIVISOR / 2;
+    // A migration to another cluster raises both alarms to stop the writes.
+    if !has_room || status.restoring || status.has_alarm(CORRUPT) {
         return Vec::new();
     }
     let is_active = |node| status.member(node).is_some_and(|it| it.connected) && status.abstention(node).is_none();
@@ -195,7 +204,8 @@ mod tests {
 
     #[test]
     fn a_replica_that_cannot_apply_a_compaction_proposes_none() {
-        let changes: [fn(&mut NodeStatus); 3] = [
+        let changes: [fn(&mut NodeStatus); 4] = [
+            |status| status.alarms.push(CORRUPT.to_owned()),
             |status| status.leader = None,
             |status| status.restoring = true,
             |status| status.sealed = true,
@@ -206,6 +216,16 @@ mod tests {
             change(&mut status);
             assert_eq!(Shortage::find_all(&status), []);
         }
+    }
+
+    #[test]
+    fn a_shortage_is_examined_again_when_it_grows_or_is_urgent() {
+        let is_stable = |before, now| {
+            let of = |store| Shortage::find_all(&status(store, 1000, 50_000))[0];
+            of(now).is_stable_since(of(before).room)
+        };
+        assert!(is_stable(820, 810) && is_stable(820, 860) && is_stable(940, 945));
+        assert!(!is_stable(820, 870) && !is_stable(960, 960) && !is_stable(1100, 1050));
     }
 
     #[test]
@@ -233,5 +253,9 @@ mod tests {
         assert_eq!(resolved(900, 1000, Role::Leader), [1, 3, 4]);
         assert!(resolved(990, 1000, Role::Leader).is_empty());
         assert!(resolved(900, 0, Role::Leader).is_empty(), "a client has raised these");
+
+        let mut fenced = status(900, 1000, 50_000);
+        fenced.alarms.push(CORRUPT.to_owned());
+        assert!(resolved_alarms(&fenced, &alarms).is_empty());
     }
 }
