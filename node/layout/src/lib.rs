@@ -190,6 +190,20 @@ impl NodeLayout {
         self.close_client_port_operations();
     }
 
+    /// Makes the node keep a day of history. Only for new clusters: an existing one would lose its older history.
+    pub fn limit_history(&mut self) {
+        self.set(
+            "compaction.mode",
+            "age",
+            "Discards old revisions, so that history cannot fill the disk.",
+        );
+        self.set(
+            "compaction.keep",
+            "24h",
+            "How far back watches and reads of earlier revisions can begin.",
+        );
+    }
+
     /// Makes the client port reject changes of membership and leadership.
     pub fn close_client_port_operations(&mut self) {
         self.set(

@@ -103,7 +103,7 @@ impl Arguments {
         // The default of `compaction.keep` depends on the mode.
         let has_mode = |pair: &String| split_override(pair).is_ok_and(|(key, _)| key == "compaction.mode");
         if retention::is_limited(&self.data_dir) && !self.set.iter().any(has_mode) {
-            retention::limit(&mut node);
+            node.limit_history();
         }
         // `--set` may change the client port or enable TLS, and the member must advertise the result.
         let (_, draft) = self.resolve(node.clone())?;

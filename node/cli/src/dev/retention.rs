@@ -4,7 +4,6 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-use layout::NodeLayout;
 use storage::{DirectoryStatus, Store};
 
 /// The empty file that marks a directory whose history is compacted automatically.
@@ -23,11 +22,6 @@ pub(super) fn record(dir: &Path) -> io::Result<()> {
         File::open(dir)?.sync_all()?;
     }
     Ok(())
-}
-
-pub(super) fn limit(node: &mut NodeLayout) {
-    node.set("compaction.mode", "age", "The history must not fill the disk.");
-    node.set("compaction.keep", "24h", "Watches can resume within this time.");
 }
 
 #[cfg(test)]
