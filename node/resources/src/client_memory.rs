@@ -2,6 +2,9 @@
 //!
 //! Both last as long as their clients want, so the node cannot take their memory back. It therefore charges each with
 //! an estimate when it begins, and rejects those that do not fit.
+//!
+//! A watch that is accepted also needs buffers while its client does not read. These have a separate limit, beyond
+//! which streams use smaller buffers.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,6 +15,9 @@ const WATCH_BYTES: u64 = 2 << 10;
 
 /// The number of copies that the node may keep of a watch's keys.
 const KEY_COPIES: u64 = 2;
+
+/// The limit for the buffers of watch streams is this fraction of the limit for clients.
+const BUFFER_DIVISOR: u64 = 8;
 
 /// The memory of this process's clients. It is unlimited until [`ClientMemory::resize`] is called.
 pub static CLIENT_MEMORY: ClientMemory = ClientMemory::new();
@@ -46,12 +52,13 @@ pub struct ClientMemoryError;
 pub struct ClientMemory {
     limit: AtomicU64,
     used: AtomicU64,
+    buffered: AtomicU64,
 }
 
 /// Memory that counts as used until this value is dropped.
 #[derive(Debug)]
 pub struct ClientCharge {
-    memory: &'static ClientMemory,
+    counter: &'static AtomicU64,
     bytes: u64,
 }
 
@@ -60,6 +67,7 @@ impl ClientMemory {
         ClientMemory {
             limit: AtomicU64::new(u64::MAX),
             used: AtomicU64::new(0),
+            buffered: AtomicU64::new(0),
         }
     }
 
@@ -76,7 +84,7 @@ impl ClientMemory {
     /// # Errors
     /// Returns [`ClientMemoryError`] if it does not fit.
     pub fn charge(&'static self, resource: ClientResource) -> Result<ClientCharge, ClientMemoryError> {
-        let limit = self.limit.load(Ordering::Relaxed);
+        let limit = self.limit();
         // Watches leave room for connections, so that they cannot keep clients from reading and writing.
         let watch_limit = limit - limit / 8;
         let (bytes, limit) = match resource {
@@ -87,21 +95,56 @@ impl ClientMemory {
         };
         let add = |used: u64| Some(used + bytes).filter(|sum| *sum <= limit);
         match self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add) {
-            Ok(_) => Ok(ClientCharge { memory: self, bytes }),
+            Ok(_) => Ok(ClientCharge {
+                counter: &self.used,
+                bytes,
+            }),
             Err(_) => Err(ClientMemoryError),
         }
+    }
+
+    /// Charges a buffer with events that wait for a client.
+    #[must_use]
+    pub fn charge_buffer(&'static self, bytes: usize) -> ClientCharge {
+        let (counter, bytes) = (&self.buffered, bytes as u64);
+        counter.fetch_add(bytes, Ordering::Relaxed);
+        ClientCharge { counter, bytes }
+    }
+
+    /// Returns whether further buffers must be so small that the charge of their stream covers them.
+    #[must_use]
+    pub fn are_buffers_scarce(&self) -> bool {
+        self.buffered() > self.limit() / BUFFER_DIVISOR
     }
 
     /// Returns whether idle connections should be closed. That begins before they keep clients or watches out.
     #[must_use]
     pub fn is_scarce(&self) -> bool {
-        self.used.load(Ordering::Relaxed) > self.limit.load(Ordering::Relaxed) / 4 * 3
+        self.used() > self.limit() / 4 * 3
+    }
+
+    /// Returns the bytes that connections and watches may use.
+    #[must_use]
+    pub fn limit(&self) -> u64 {
+        self.limit.load(Ordering::Relaxed)
+    }
+
+    /// Returns the bytes that are charged to connections and watches.
+    #[must_use]
+    pub fn used(&self) -> u64 {
+        self.used.load(Ordering::Relaxed)
+    }
+
+    /// Returns the bytes that are charged to buffers.
+    #[must_use]
+    pub fn buffered(&self) -> u64 {
+        self.buffered.load(Ordering::Relaxed)
     }
 }
 
 impl Drop for ClientCharge {
     fn drop(&mut self) {
-        self.memory.used.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.counter.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -122,7 +165,7 @@ mod tests {
 
     #[test]
     fn the_limit_follows_the_budget_within_the_memory_of_the_process() {
-        let limit = |budget, limit| memory(budget, limit).limit.load(Ordering::Relaxed) >> 20;
+        let limit = |budget, limit| memory(budget, limit).limit() >> 20;
         assert_eq!([limit(256, 512), limit(1024, 2048), limit(128, 65536)], [192, 768, 96]);
         assert_eq!([limit(800, 1000), limit(4096, 1000)], [300, 250]);
     }
@@ -139,6 +182,18 @@ mod tests {
         drop((watches, connections));
         assert!(!memory.is_scarce());
         assert_eq!(fill(memory, Watch { key_bytes: 1 << 20 }).len(), 83);
+    }
+
+    #[test]
+    fn buffers_have_their_own_limit_and_keep_no_client_out() {
+        let memory = memory(256, 512);
+        let first = memory.charge_buffer(24 << 20);
+        assert!(!memory.are_buffers_scarce());
+        let _second = memory.charge_buffer(1);
+        assert!(memory.are_buffers_scarce());
+        assert_eq!(memory.used(), 0);
+        drop(first);
+        assert!(!memory.are_buffers_scarce());
     }
 
     /// Without its watch cache, an API server opens a stream for each watch of each kubelet.

@@ -16,6 +16,7 @@ use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit, getuid};
 
 use crate::cgroup;
+use crate::client_memory::CLIENT_MEMORY;
 
 /// The maximum number of keyspaces that are opened concurrently. Opening one temporarily needs many files and threads.
 pub const MAX_CONCURRENT_OPENS: usize = 4;
@@ -112,10 +113,11 @@ pub fn can_accept_connection(connections: usize) -> bool {
     files.free() > reserve
 }
 
-/// Returns whether idle connections should be closed. That begins well before they keep clients or keyspaces out.
-pub fn are_files_scarce() -> bool {
+/// Returns whether idle connections should be closed, to free files or memory. That begins well before they keep
+/// clients or keyspaces out.
+pub fn are_connections_scarce() -> bool {
     let files = OTHER_FILES.lock().usage(FILE_COUNT_TTL);
-    files.free() < files.limit / 4
+    files.free() < files.limit / 4 || CLIENT_MEMORY.is_scarce()
 }
 
 /// A limit of the operating system that leaves no room for another keyspace.

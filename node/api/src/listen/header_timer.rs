@@ -1,7 +1,7 @@
 //! Limits the time for the headers of an HTTP/1.1 request, but keeps idle connections open, as etcd does.
 //!
 //! A client cannot know whether a request was executed if the server closes its connection at that moment. So idle
-//! connections are closed only while the node is short of file descriptors.
+//! connections are closed only while the node is short of file descriptors or memory.
 //!
 //! hyper starts its header timeout as soon as it waits for a request, and polls it after each incomplete read. This
 //! timer moves the deadline until the request has begun.

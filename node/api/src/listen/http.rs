@@ -12,7 +12,6 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use resources::client_memory::CLIENT_MEMORY;
 use resources::limits;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -38,8 +37,7 @@ where
 {
     let (open, mut guards) = mpsc::channel(1);
     let guard = ConnectionGuard { _open: open };
-    let must_close_idle = || limits::are_files_scarce() || CLIENT_MEMORY.is_scarce();
-    serve_connection(guest, pages, stop, guard, must_close_idle).await;
+    serve_connection(guest, pages, stop, guard, limits::are_connections_scarce).await;
     // Nothing is ever sent on this channel. It closes when the last guard is dropped, including that of an upgraded
     // connection.
     let _ = guards.recv().await;

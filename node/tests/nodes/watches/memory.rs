@@ -1,9 +1,11 @@
 //! A node rejects the watches and connections that do not fit its memory budget, and keeps serving the others.
 
+use prost::Message;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchResponse};
+use proto::mvccpb::Event;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -28,9 +30,29 @@ impl WatchStream {
     }
 
     async fn request(&mut self, request: RequestUnion) -> WatchResponse {
+        self.send(request).await;
+        self.receive().await
+    }
+
+    async fn send(&mut self, request: RequestUnion) {
         let request_union = Some(request);
         self.0.send(WatchRequest { request_union }).await.expect("it is open");
+    }
+
+    async fn receive(&mut self) -> WatchResponse {
         self.1.message().await.expect("no error").expect("a response")
+    }
+
+    /// Opens a stream with a watch of all versions of `key`, and reads nothing.
+    async fn replay(channel: &Channel, key: &'static str) -> WatchStream {
+        let mut stream = WatchStream::open(channel).await.expect("there is memory");
+        let create = WatchCreateRequest {
+            key: key.into(),
+            start_revision: 1,
+            ..WatchCreateRequest::default()
+        };
+        stream.send(RequestUnion::CreateRequest(create)).await;
+        stream
     }
 
     async fn watch(&mut self, key: Vec<u8>) -> WatchResponse {
@@ -108,7 +130,7 @@ async fn watches_and_connections_of_all_keyspaces_share_a_limit_that_follows_the
     assert_eq!(member.metric(refused).await, Some(1.0), "the admin port works");
     let mut client = KvClient::new(orders);
     client.put(put("k", "v")).await.expect("open connections work");
-    let events = other.1.message().await.expect("no error").expect("a response").events;
+    let events = other.receive().await.events;
     assert_eq!(events.len(), 1);
 
     drop((stream, connections));
@@ -117,4 +139,41 @@ async fn watches_and_connections_of_all_keyspaces_share_a_limit_that_follows_the
         .await;
     let has_room = async || (!stream.watch(vec![b'x'; 1 << 20]).await.canceled).then_some(());
     cluster.until("the watches are released", has_room).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn streams_that_are_not_read_hold_bounded_buffers_and_others_get_their_events() {
+    const BUFFER_LIMIT: f64 = (12 << 20) as f64;
+    let mut cluster = Cluster::prepare(1, "majority");
+    cluster.set("limits.memory_budget=128MiB");
+    cluster.bootstrap().await;
+    let member = &cluster.members[0];
+    let channel = member.connect().await;
+    let values: Vec<_> = (0..30).map(|index| format!("{index:>4000}")).collect();
+    for value in &values {
+        let mut client = KvClient::new(channel.clone());
+        client.put(put("k", value)).await.expect("it is written");
+    }
+
+    let (paused_channel, mut paused) = (member.connect().await, Vec::new());
+    for _ in 0..1000 {
+        paused.push(WatchStream::replay(&paused_channel, "k").await);
+    }
+    let buffered = async || member.metric("synod_client_memory_buffered_bytes").await;
+    let is_at_limit = async || buffered().await.filter(|bytes| *bytes > BUFFER_LIMIT);
+    cluster.until("the buffers reach their limit", is_at_limit).await;
+
+    let (mut reader, mut received) = (WatchStream::replay(&channel, "k").await, Vec::new());
+    while received.len() < values.len() {
+        let events = reader.receive().await.events.into_iter();
+        let events = events.map(|event| Event::decode(event).expect("an event"));
+        received.extend(events.map(|event| event.kv.expect("a version").value));
+    }
+    assert!(received.iter().eq(&values));
+    let bytes = buffered().await.expect("the metric");
+    assert!(bytes < 1.1 * BUFFER_LIMIT, "{bytes}");
+
+    drop(paused);
+    let is_free = async || buffered().await.filter(|bytes| *bytes < 1.0);
+    cluster.until("the buffers are released", is_free).await;
 }

@@ -133,7 +133,7 @@ impl Kv for EchoKv {
 #[derive(Clone)]
 pub(super) struct CountingService {
     pub(super) echo: Arc<EchoKv>,
-    pub(super) are_files_scarce: bool,
+    pub(super) are_connections_scarce: bool,
     pub(super) fast: Arc<AtomicUsize>,
     pub(super) slow: Arc<AtomicUsize>,
     windows: WindowUpdates,
@@ -145,7 +145,7 @@ impl CountingService {
         let budget = ResponseBudget::unlimited(gauge);
         let gate = watch::Sender::new(true);
         CountingService {
-            are_files_scarce: false,
+            are_connections_scarce: false,
             echo: Arc::new(EchoKv {
                 budget,
                 puts_enabled: gate,
@@ -187,8 +187,8 @@ impl FastPathService for CountingService {
         &self.windows
     }
 
-    fn are_files_scarce(&self) -> bool {
-        self.are_files_scarce
+    fn are_connections_scarce(&self) -> bool {
+        self.are_connections_scarce
     }
 }
 

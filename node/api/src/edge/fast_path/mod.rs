@@ -72,9 +72,9 @@ pub(crate) trait FastPathService: KvService + HyperService + Clone + Unpin + Sen
     /// Returns the streams whose [windows](super::stream_window) the service has opened.
     fn window_updates(&self) -> &WindowUpdates;
 
-    /// Returns whether the node needs the file descriptors of clients that pause.
-    fn are_files_scarce(&self) -> bool {
-        resources::limits::are_files_scarce()
+    /// Returns whether the node needs the file descriptors or the memory of clients that pause.
+    fn are_connections_scarce(&self) -> bool {
+        resources::limits::are_connections_scarce()
     }
 }
 
@@ -99,7 +99,7 @@ pub(crate) struct FastPathConnection<S, C> {
     hyper_result: Option<Result<(), ConnectionError>>,
     /// Whether the client has closed its side of the connection.
     client_closed: bool,
-    /// Set while file descriptors are scarce, and once a graceful shutdown has begun.
+    /// Set while file descriptors or memory are scarce, and once a graceful shutdown has begun.
     limits_pauses: Arc<AtomicBool>,
     /// The stall timer. It runs while pauses are limited, and is reset whenever the client reads or sends.
     stall_timer: Option<Pin<Box<Sleep>>>,
@@ -110,7 +110,7 @@ pub(crate) struct FastPathConnection<S, C> {
 async fn limit_pauses(service: impl FastPathService, limits_pauses: Arc<AtomicBool>, stop: impl Future<Output = ()>) {
     let mut stop = pin!(stop);
     while timeout(STALL_TIMEOUT, &mut stop).await.is_err() {
-        limits_pauses.store(service.are_files_scarce(), Ordering::Relaxed);
+        limits_pauses.store(service.are_connections_scarce(), Ordering::Relaxed);
     }
     limits_pauses.store(true, Ordering::Relaxed);
 }

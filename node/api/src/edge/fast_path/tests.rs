@@ -447,7 +447,7 @@ async fn a_client_that_pauses_keeps_its_connection_but_does_not_delay_a_shutdown
 #[tokio::test(start_paused = true)]
 async fn scarce_files_close_only_the_connection_of_a_client_that_pauses() {
     let mut service = CountingService::new();
-    service.are_files_scarce = true;
+    service.are_connections_scarce = true;
     let (mut raw, _stop) = RawClient::connect(&service, true, PREFACE).await;
 
     for _ in 0..10 {

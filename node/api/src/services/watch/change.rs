@@ -10,6 +10,7 @@ use tonic::Status;
 
 use super::closed_status;
 use super::dispatcher::WatchCommand;
+use super::memory::StreamMemory;
 use crate::Api;
 use crate::error::not_served;
 
@@ -23,23 +24,24 @@ impl Api {
         revision: Revision,
     ) -> Result<(), Status> {
         let watches = self.watches.as_ref().ok_or_else(|| not_served("watching"))?;
-        let registration = watches.open(false).await?;
-        watches.try_send(WatchCommand::Watch(
-            registration.stream_id,
-            WatchSpec {
-                key: key.clone(),
-                range_end: range_end.clone(),
-                start: revision.0 + 1,
-                watch: 0,
-                wants: EventFilter {
-                    puts: true,
-                    deletions: true,
-                    previous: false,
-                },
-                progress: false,
-                fragment: false,
+        let watch = WatchSpec {
+            key: key.clone(),
+            range_end: range_end.clone(),
+            start: revision.0 + 1,
+            watch: 0,
+            wants: EventFilter {
+                puts: true,
+                deletions: true,
+                previous: false,
             },
-        ))?;
+            progress: false,
+            fragment: false,
+        };
+        let mut memory = StreamMemory::open()?;
+        memory.on_request(&watch)?;
+
+        let registration = watches.open(false).await?;
+        watches.try_send(WatchCommand::Watch(registration.stream_id, watch))?;
         poll_fn(|context| {
             loop {
                 let notification = match ready!(registration.mailbox.poll_item(context)) {

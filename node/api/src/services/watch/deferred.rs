@@ -14,7 +14,8 @@ use tokio::sync::Semaphore;
 use tonic::Status;
 use tracing::error;
 
-use super::encoder::{EventSizer, FRAME_BYTES, FrameQueue, event_len};
+use super::encoder::{EventSizer, FrameQueue, FrameSize, event_len};
+use super::memory::charge_frame;
 
 /// Limits the parts that are being read, and so their memory, over all keyspaces.
 static READ_PERMITS: Semaphore = Semaphore::const_new(4);
@@ -40,7 +41,11 @@ pub(super) fn frames(
         offset: 0,
     };
     Box::pin(try_unfold(sender, |mut sender| async move {
-        Ok(sender.next_frame().await?.map(|frame| (frame, sender)))
+        let Some(frame) = sender.next_frame().await? else {
+            return Ok(None);
+        };
+        let capacity = frame.len();
+        Ok(Some((charge_frame(frame, capacity), sender)))
     }))
 }
 
@@ -100,7 +105,7 @@ impl PartSource {
             }
         }
         let encoded = frames.into_vec();
-        let frame = Bytes::copy_from_slice(&encoded[offset..encoded.len().min(offset + FRAME_BYTES)]);
+        let frame = Bytes::copy_from_slice(&encoded[offset..encoded.len().min(offset + FrameSize::current().bytes)]);
         let part = EncodedPart {
             length: encoded.len(),
             bytes: self.revision.cache(encoded),
@@ -134,7 +139,7 @@ impl RevisionSender {
         let (Some(at), offset) = (self.position.clone(), self.offset) else {
             return Ok(None);
         };
-        let frame = match self.part.bytes.copy(offset, FRAME_BYTES) {
+        let frame = match self.part.bytes.copy(offset, FrameSize::current().bytes) {
             Some(frame) => frame,
             None => {
                 let (part, frame) = self.run_blocking(move |source| source.encode(&at, offset)).await?;

@@ -9,16 +9,53 @@ use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 use proto::etcdserverpb::WatchResponse;
+use resources::client_memory::CLIENT_MEMORY;
 use storage::machine::KeyValue;
 use storage::machine::watch::{EventBatch, WatchEvent};
 use tonic::Status;
 
-/// The size at which a frame of the response body ends. The connection holds two frames for a client that does not
-/// read.
-pub(super) const FRAME_BYTES: usize = 32 << 10;
+use super::memory::charge_frame;
 
-/// Larger values are sent without being copied into a frame.
-const MAX_COPIED_BYTES: usize = 12 << 10;
+/// The limits of a frame of the response body. The connection holds two frames for a client that does not read.
+#[derive(Copy, Clone)]
+pub(super) struct FrameSize {
+    /// The size at which a frame ends.
+    pub(super) bytes: usize,
+    /// Larger values are sent without being copied into a frame.
+    max_copied_bytes: usize,
+}
+
+impl FrameSize {
+    const NORMAL: FrameSize = FrameSize {
+        bytes: 32 << 10,
+        max_copied_bytes: 12 << 10,
+    };
+
+    /// Frames that the charge of their stream covers.
+    const SMALL: FrameSize = FrameSize {
+        bytes: 512,
+        max_copied_bytes: 256,
+    };
+
+    /// Returns the size that the node has memory for.
+    pub(super) fn current() -> FrameSize {
+        if CLIENT_MEMORY.are_buffers_scarce() {
+            FrameSize::SMALL
+        } else {
+            FrameSize::NORMAL
+        }
+    }
+
+    fn capacity(self) -> usize {
+        self.bytes + self.max_copied_bytes
+    }
+}
+
+impl Default for FrameSize {
+    fn default() -> FrameSize {
+        FrameSize::NORMAL
+    }
+}
 
 /// The field numbers in `WatchResponse`, `Event` and `KeyValue`. Each is encoded in one byte.
 const EVENTS: u32 = 11;
@@ -51,6 +88,7 @@ impl EventSizer {
 #[derive(Default)]
 pub(super) struct FrameQueue {
     pub(super) sizer: Option<EventSizer>,
+    pub(super) size: FrameSize,
     complete: VecDeque<Bytes>,
     open: Vec<u8>,
 }
@@ -77,7 +115,7 @@ impl FrameQueue {
 
     /// Returns whether a frame should be sent before more is encoded.
     pub(super) fn is_full(&self) -> bool {
-        !self.complete.is_empty() || self.open.len() >= FRAME_BYTES
+        !self.complete.is_empty() || self.open.len() >= self.size.bytes
     }
 
     /// Returns the next frame, even if it is not full.
@@ -86,7 +124,15 @@ impl FrameQueue {
     }
 
     fn take_open(&mut self) -> Option<Bytes> {
-        (!self.open.is_empty()).then(|| std::mem::take(&mut self.open).into())
+        if self.open.is_empty() {
+            return None;
+        }
+        let open = std::mem::take(&mut self.open);
+        let capacity = open.capacity();
+        if capacity <= FrameSize::SMALL.capacity() {
+            return Some(open.into());
+        }
+        Some(charge_frame(open, capacity))
     }
 
     pub(super) fn push_frame(&mut self, frame: Bytes) {
@@ -124,7 +170,7 @@ impl FrameQueue {
 
     /// Allocates space for as many of the next `bytes` as belong into the open frame.
     fn reserve(&mut self, bytes: usize) {
-        let left = (FRAME_BYTES + MAX_COPIED_BYTES).saturating_sub(self.open.len());
+        let left = self.size.capacity().saturating_sub(self.open.len());
         self.open.reserve(bytes.min(left));
     }
 
@@ -149,7 +195,7 @@ impl FrameQueue {
 
     fn push_bytes(&mut self, field: u32, value: &Bytes, event: &Arc<WatchEvent>) {
         self.push_length(field, value.len());
-        if value.len() <= MAX_COPIED_BYTES {
+        if value.len() <= self.size.max_copied_bytes {
             return self.open.extend_from_slice(value);
         }
         let mut rest = Bytes::from_owner(SharedValue {
@@ -158,7 +204,7 @@ impl FrameQueue {
         });
         self.open.shrink_to_fit();
         while !rest.is_empty() {
-            self.push_frame(rest.split_to(rest.len().min(FRAME_BYTES)));
+            self.push_frame(rest.split_to(rest.len().min(FrameSize::NORMAL.bytes)));
         }
     }
 
@@ -228,7 +274,7 @@ impl BatchEncoder {
     /// Encodes events until `frames` is full, in responses of about `max_bytes`. Returns whether all are encoded.
     pub(super) fn encode(&mut self, frames: &mut FrameQueue, max_bytes: usize) -> Result<bool, Status> {
         if self.next < self.end {
-            frames.reserve(FRAME_BYTES + MAX_COPIED_BYTES);
+            frames.reserve(frames.size.capacity());
         }
         while self.next < self.events.list.len() && !frames.is_full() {
             if self.next == self.end {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use resources::client_memory::{CLIENT_MEMORY, ClientCharge, ClientResource};
 use storage::machine::watch::{WatchError, WatchPayload, WatchSpec};
@@ -58,4 +59,22 @@ fn charge(resource: ClientResource) -> Result<ClientCharge, Status> {
         }
         Status::resource_exhausted(format!("synod: {error}"))
     })
+}
+
+/// A buffer that counts against the limit until the connection has sent it.
+struct ChargedBuffer<B> {
+    buffer: B,
+    _charge: ClientCharge,
+}
+
+impl<B: AsRef<[u8]>> AsRef<[u8]> for ChargedBuffer<B> {
+    fn as_ref(&self) -> &[u8] {
+        self.buffer.as_ref()
+    }
+}
+
+/// Converts a `buffer` that takes `capacity` bytes into a frame, which is charged until it is dropped.
+pub(super) fn charge_frame(buffer: impl AsRef<[u8]> + Send + 'static, capacity: usize) -> Bytes {
+    let _charge = CLIENT_MEMORY.charge_buffer(capacity);
+    Bytes::from_owner(ChargedBuffer { buffer, _charge })
 }

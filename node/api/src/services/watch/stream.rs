@@ -17,7 +17,7 @@ use tokio::time::{Sleep, sleep};
 use tonic::{Status, Streaming};
 
 use super::dispatcher::{StreamRegistration, WatchCommand, WatchHandle};
-use super::encoder::{BatchEncoder, EventSizer, FrameQueue};
+use super::encoder::{BatchEncoder, EventSizer, FrameQueue, FrameSize};
 use super::memory::StreamMemory;
 use super::sampling::WatchSampling;
 use super::{closed_status, deferred, responses};
@@ -179,6 +179,7 @@ impl WatchResponseStream {
 
     /// Returns the next bytes for the client, or the error that ends the stream. Small responses share a frame.
     pub(super) fn poll_frame(&mut self, context: &mut Context<'_>) -> Poll<Result<Bytes, Status>> {
+        self.frames.size = FrameSize::current();
         while self.error.is_none()
             && !self.frames.is_full()
             && let Poll::Ready(result) = self.poll_step(context)
