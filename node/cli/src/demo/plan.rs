@@ -79,6 +79,7 @@ impl PlannedNode {
         let CertificateFiles { certificate, key } = CertificateFiles::for_node(certificates, self.node);
         let ca = CertificateFiles::for_ca(certificates).certificate;
         node.certificates = PeerCertificateFiles { ca, certificate, key };
+        node.limit_history();
         node
     }
 }

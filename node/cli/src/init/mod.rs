@@ -242,16 +242,7 @@ impl Arguments {
         if let Some(domain) = &self.domain {
             node.enable_domain(domain);
         }
-        node.set(
-            "compaction.mode",
-            "age",
-            "Discards old revisions, so that history cannot fill the disk.",
-        );
-        node.set(
-            "compaction.keep",
-            "24h",
-            "How far back watches and reads of earlier revisions can begin.",
-        );
+        node.limit_history();
         node.set(
             "self_join.role",
             "voter",
