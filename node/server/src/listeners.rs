@@ -152,6 +152,7 @@ impl ServiceBuilder {
                 self.logs.caller.clone(),
                 self.logs.zone_reports.clone(),
                 self.logs.tls_reports.clone(),
+                self.recovery.foreign.clone(),
             ),
         };
         crate::advertise::start(settings, &self.logs, &others);

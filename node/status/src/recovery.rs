@@ -23,7 +23,7 @@ const FENCE_TIMEOUT: Duration = Duration::from_secs(5);
 pub fn describe_foreign_recovery(recovery: &str, peer: NodeId, address: &str) -> String {
     format!(
         "WARNING: node {peer} at {address} runs recovery {recovery}, which this side has not continued {SPLIT_BRAIN}. \
-         If it is an exercise or was abandoned, stop its nodes. Otherwise stop this side: see \
+         If it is an exercise or was abandoned, stop its nodes. Otherwise see \
          docs/reference/behaviour/recovery.md#split-brain"
     )
 }

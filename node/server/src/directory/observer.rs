@@ -4,7 +4,7 @@
 //! in batches. Vote status reports would not be enough: they lack the leader, the alarms and pending configurations.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use control::links::find_failed;
@@ -48,8 +48,8 @@ pub(crate) struct Observer {
     tls_reports: TlsReports,
     /// What the members have last reported about their fenced data.
     pub(crate) fenced: tokio::sync::watch::Sender<FencedReports>,
-    /// The recoveries that this node ignores. The recovery service sets it when it starts.
-    pub(crate) foreign: OnceLock<ForeignRecoveries>,
+    /// The recoveries that this node ignores.
+    foreign: ForeignRecoveries,
     fetched: tokio::sync::Mutex<Option<(Instant, RemoteLogs)>>,
     tolerances: Mutex<ToleranceCache>,
 }
@@ -146,7 +146,7 @@ impl AdminState {
 
     async fn judge(&self, observation: Observation) -> Result<Verdict, NoVerdictError> {
         let observer = self.others.as_ref().ok_or(NoVerdictError)?.observer.clone();
-        let split_brain = observer.foreign.get().and_then(|all| all.warning(Instant::now()));
+        let split_brain = observer.foreign.warning(Instant::now());
         // The first analysis of a large quorum system is slow.
         let judged = tokio::task::spawn_blocking(move || {
             let mut tolerances = observer.tolerances.lock();
@@ -159,11 +159,17 @@ impl AdminState {
 }
 
 impl Observer {
-    pub(crate) fn new(caller: CallClient, zone_reports: ZoneReports, tls_reports: TlsReports) -> Arc<Observer> {
+    pub(crate) fn new(
+        caller: CallClient,
+        zone_reports: ZoneReports,
+        tls_reports: TlsReports,
+        foreign: ForeignRecoveries,
+    ) -> Arc<Observer> {
         Arc::new(Observer {
             caller: Some(caller),
             zone_reports,
             tls_reports,
+            foreign,
             ..Observer::default()
         })
     }

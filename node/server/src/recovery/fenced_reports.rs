@@ -20,10 +20,6 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 impl RecoveryService {
     /// Starts the task that keeps the reports current. It is idle in a cluster that was never recovered.
     pub(crate) fn start_fenced_reports(self: &Arc<Self>) {
-        if let Some(others) = &self.default.others {
-            others.observer.foreign.get_or_init(|| self.state.foreign.clone());
-        }
-
         let service = self.clone();
         let mut recovery = service.expect_reports(0);
         tokio::spawn(async move {

@@ -37,14 +37,21 @@ const CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
 const MISMATCH_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// One way of asking a peer for its record.
+/// A peer to ask for its record.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Query {
     node: NodeId,
-    /// The address to dial, which `[[dial]]` may have overridden.
+    /// The member's recorded address, or the one from which the peer has connected.
+    address: String,
+    /// The address to dial for that one, which `[[dial]]` may have overridden.
     dialled: String,
-    /// The address for which that stands, or `None` if the call may also take a detour or go to the peer's source.
-    address: Option<String>,
+}
+
+/// The record that a peer has sent.
+struct PeerRecord {
+    record: Box<RecoveryRecord>,
+    /// Whether the peer has responded at the query's address itself.
+    is_direct: bool,
 }
 
 /// Compares this node's record with those of its peers.
@@ -104,10 +111,10 @@ impl GenerationMonitor {
                         }
                     }
                 }
-                Some(Ok((query, record))) = calls.join_next() => {
+                Some(Ok((query, received))) = calls.join_next() => {
                     pending.remove(&query);
-                    let Some(record) = record else { continue };
-                    if let Err(error) = self.apply(&query, *record).await {
+                    let Some(received) = received else { continue };
+                    if let Err(error) = self.apply(&query, received).await {
                         return error;
                     }
                 }
@@ -117,33 +124,38 @@ impl GenerationMonitor {
     }
 
     /// Returns a peer's last recovery. A peer that does not respond is called again at its next rejected connection.
-    async fn fetch_record(self, query: Query) -> (Query, Option<Box<RecoveryRecord>>) {
-        let (caller, call) = (&self.logs.caller, calls::Recovery(RecoveryCall::Record));
+    async fn fetch_record(self, query: Query) -> (Query, Option<PeerRecord>) {
+        let (caller, call) = (&self.logs.caller, || calls::Recovery(RecoveryCall::Record));
         let peer = PeerAddress {
             node: query.node,
             address: query.dialled.clone(),
         };
-        let reply = match query.address {
-            Some(_) => caller.call_directly(&peer, call).await,
-            None => caller.call(&peer, call).await,
+        let direct = caller.call_directly(&peer, call()).await;
+
+        // The progress of this node's own recovery needs no confirmation, so it may also take a detour.
+        let awaits_progress = (self.state.record()).is_some_and(|own| own.phase < RecoveryPhase::Rejoined);
+        let (reply, is_direct) = match direct {
+            Err(_) if awaits_progress => (caller.call(&peer, call()).await, false),
+            reply => (reply, true),
         };
 
         // A fenced node sends no record, so a node that was fenced by mistake stops no other.
         match reply {
-            Ok(RecoveryReply::Record(record)) => (query, record),
+            Ok(RecoveryReply::Record(Some(record))) => (query, Some(PeerRecord { record, is_direct })),
             _ => (query, None),
         }
     }
 
     /// Acts on a peer's record. Fails if this node is fenced, but cannot restart as such.
-    async fn apply(&self, query: &Query, record: RecoveryRecord) -> Result<(), FatalError> {
+    async fn apply(&self, query: &Query, received: PeerRecord) -> Result<(), FatalError> {
+        let record = *received.record;
         let is_own_cluster = record.cluster_id == self.logs.cluster_id.0;
         let Some(cluster) = self.cluster().filter(|_| is_own_cluster) else {
             return Ok(());
         };
         let source = RecordSource {
             node: query.node,
-            address: query.address.as_deref(),
+            address: received.is_direct.then_some(query.address.as_str()),
         };
 
         match self.compare(&cluster, source, &record).await {
@@ -264,33 +276,27 @@ impl GenerationMonitor {
         Ok((marks.promised, marks.chosen) == (Ballot::ZERO, Slot::ZERO))
     }
 
-    /// Returns the calls of one round.
+    /// Returns the members, and the nodes that have just connected from other addresses.
     fn list_queries(&self) -> Vec<Query> {
         let (caller, cluster) = (&self.logs.caller, self.cluster());
-        let is_open = self
-            .state
-            .record()
-            .is_some_and(|own| own.phase < RecoveryPhase::Rejoined);
-        let query = |peer: &PeerAddress, address: Option<&String>| Query {
-            node: peer.node,
-            dialled: peer.address.clone(),
-            address: address.cloned(),
-        };
+        let members = cluster.iter().flat_map(Configuration::members);
+        let mut queries = Vec::from_iter(members.filter_map(|member| {
+            let peer = caller.peers([member]).pop()?;
+            Some(Query {
+                node: member.node,
+                address: member.address.clone(),
+                dialled: peer.address,
+            })
+        }));
 
-        let mut queries = Vec::from_iter(
-            caller
-                .inbound_peers()
-                .iter()
-                .map(|peer| query(peer, Some(&peer.address))),
-        );
-        for member in cluster.iter().flat_map(Configuration::members) {
-            let Some(peer) = caller.peers([member]).pop() else {
-                continue;
-            };
-            queries.push(query(&peer, Some(&member.address)));
-            // The progress of this node's own recovery must also arrive through a detour.
-            if is_open {
-                queries.push(query(&peer, None));
+        for peer in caller.inbound_peers() {
+            let is_listed = |query: &Query| query.node == peer.node && query.dialled == peer.address;
+            if !queries.iter().any(is_listed) {
+                queries.push(Query {
+                    node: peer.node,
+                    address: peer.address.clone(),
+                    dialled: peer.address,
+                });
             }
         }
         queries
