@@ -16,6 +16,8 @@ pub(super) struct Intent {
     pub(super) keyspaces: BTreeMap<String, KeyspaceIntent>,
     /// The members that a recovery has fenced, and that have not rejoined.
     pub(super) lost: BTreeSet<u64>,
+    /// The addresses at which those members know the survivors.
+    pub(super) survivor_addresses: BTreeMap<u64, String>,
     pub(super) removed: BTreeSet<u64>,
     /// The nodes whose certificates are revoked, and whether all of them are.
     pub(super) revoked_nodes: BTreeMap<u64, bool>,

@@ -173,6 +173,9 @@ impl Lifetime {
             self.intent.lost.insert(node);
             self.deployment.machine(node).is_endpoint = false;
         }
+        let survivors = self.intent.present().into_iter();
+        let addresses = survivors.map(|node| (node, self.intent.members[&node].address.clone()));
+        self.intent.survivor_addresses = addresses.collect();
         for keyspace in &response.keyspaces {
             self.log(&format!("    {}: {}", keyspace.name, keyspace.verdict));
             (self.intent.keyspaces.entry(keyspace.name.clone())).and_modify(|intent| intent.is_recovered = true);
@@ -189,6 +192,12 @@ impl Lifetime {
     /// Takes one lost region back, or all of them, or removes the lost nodes for good.
     pub(in crate::lifetime) async fn rejoin(&mut self) -> DrillResult<bool> {
         let mut nodes = Vec::from_iter(self.intent.lost.iter().copied());
+        // R22: only a member at the address that they know can fence them.
+        let is_in_place =
+            |node: &u64| self.intent.survivor_addresses.get(node) == Some(&self.intent.members[node].address);
+        if !self.intent.present().iter().any(is_in_place) {
+            return self.remove(&nodes).await;
+        }
         if self.intent.present().len() > 1 && self.random.chance(200) && self.remove(&nodes).await? {
             return Ok(true);
         }
