@@ -55,6 +55,15 @@ def nat(synod):
     return cluster, r"connected to peer peer=2 address=10\.0\.99\.2:(?!7400)"
 
 
+def port_preserving_nat(synod: str) -> tuple[Cluster, str]:
+    """n2 keeps its port, but its router admits only the replies to packets that n2 has sent."""
+    create_machines(4)
+    add_rule(f"ip saddr {ipv4(2)} meta l4proto udp snat ip to {NAT_ADDRESS}", "postrouting")
+    add_rule("oifname n2 meta l4proto udp ct state new drop")
+    cluster = two_sites(synod, lambda node: NAT_ADDRESS if node == 2 else ipv4(node))
+    return cluster, r"connected to peer peer=2 address=10\.0\.99\.2:"
+
+
 def ipv6_only(synod):
     create_machines(4, has_ipv4=False)
     return two_sites(synod, ipv6, reach=ipv6), r"connected to peer peer=2 address=\[2001:db8:2::2\]:7400"
@@ -102,7 +111,7 @@ def run_procedures(network, synod, started):
     cluster.kill(1)
     cluster.start(*lost)
     if network is nat:
-        # They cannot dial n2 at its recorded address, so they cannot tell it from a copy.
+        # They cannot dial n2 at its recorded address, so they cannot tell it from a copy behind the same NAT.
         for node in [2, *lost]:
             cluster.await_output("status", "(split brain)", at=[node])
         cluster.start(1)
@@ -171,7 +180,7 @@ def find_mistake(mistake, is_first_start, synod, started):
     assert is_first_start or "down:" not in text.splitlines()[0], "it calls a running node down"
 
 
-NETWORKS = [dead_first_name_server, dead_first_address, nat, ipv6_only, detour]
+NETWORKS = [dead_first_name_server, dead_first_address, nat, port_preserving_nat, ipv6_only, detour]
 MISTAKES = [blocked_udp, small_mtu, foreign_ca]
 CASES = (
     {network.__name__: partial(run_procedures, network) for network in NETWORKS}

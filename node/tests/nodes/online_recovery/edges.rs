@@ -179,7 +179,10 @@ async fn a_recovery_on_a_copy_of_a_disk_fences_nobody() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_of_a_stopped_node_fences_only_at_an_address_that_the_other_side_knows() {
     let mut cluster = Cluster::prepare_in_regions(&TWO_SITES[..3], "majority");
+    let [orders] = cluster.members[0].serve_keyspaces(["orders"]);
     cluster.bootstrap().await;
+    run(&cluster, "keyspace create orders --home dc1 --system majority").await;
+    put_with_retry(&cluster, orders, put("k", "v")).await;
     put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
     cluster.members.iter_mut().for_each(|member| member.kill());
 
@@ -188,7 +191,11 @@ async fn a_copy_of_a_stopped_node_fences_only_at_an_address_that_the_other_side_
     cluster.members[2].set(&format!("listen.peers=127.0.0.1:{port}"));
     cluster.members[2].start(false);
     cluster.await_status(2, "it runs", |_| true).await;
-    recover(&cluster, "--lost dc1 --yes --accept-risk lost-writes").await;
+    recover(
+        &cluster,
+        "--lost dc1 --yes --accept-risk lost-writes --accept-risk no-quorum",
+    )
+    .await;
     run(&cluster, &format!("member update n3 --address 127.0.0.1:{port}")).await;
 
     cluster.members[..2].iter_mut().for_each(|member| member.start(false));
@@ -197,6 +204,7 @@ async fn a_copy_of_a_stopped_node_fences_only_at_an_address_that_the_other_side_
     for member in &cluster.members[..2] {
         put_with_retry(&cluster, member.clients, put("k", "original")).await;
     }
+    assert_eq!(get_with_retry(&cluster, orders, "k").await, "v");
 
     // An administrator declares that n3 has moved. The fenced node passes nothing on.
     cluster.members[0].kill();
