@@ -85,6 +85,10 @@ paxos::mutants! {
     JoinUnassessed = "join-unassessed", "V7";
     /// A join document is used although too few members have responded.
     SilenceMeansUnused = "silence-means-unused", "A14";
+    /// An empty disk is prepared for a bootstrap although a member has not responded.
+    SilenceMeansEmpty = "silence-means-empty", "A15";
+    /// An empty disk that nobody has prepared starts under its initial identity.
+    UnpreparedDiskStarts = "unprepared-disk-starts", "A15";
     /// A maintenance permit names no keyspace that it stops, except `default`.
     StoppedKeyspaceUnnamed = "stopped-keyspace-unnamed", "V8";
     /// The verdict covers only `default`.

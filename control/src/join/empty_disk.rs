@@ -15,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorum::NodeId;
 
+use crate::mutant::{ControlMutant, mutated};
+
 /// What a peer has reported about its disk. If two machines respond for one node, the greater report counts.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerDisk {
@@ -58,6 +60,7 @@ pub fn judge_empty_disk(
     peers: &BTreeSet<NodeId>,
     reports: &BTreeMap<NodeId, PeerDisk>,
 ) -> EmptyDiskStep {
+    let is_prepared = is_prepared || mutated(ControlMutant::UnpreparedDiskStarts);
     let excludes = |report: PeerDisk| report == PeerDisk::Witness || (report.has_data() && !is_prepared);
     if let Some((peer, _)) = reports.iter().find(|(_, report)| excludes(**report)) {
         return EmptyDiskStep::Rejoin(*peer);
@@ -74,7 +77,7 @@ pub fn judge_empty_disk(
     }
 
     // A member that does not respond may have data.
-    if peers.iter().all(|peer| reports.contains_key(peer)) {
+    if peers.iter().all(|peer| reports.contains_key(peer)) || mutated(ControlMutant::SilenceMeansEmpty) {
         EmptyDiskStep::MayPrepare
     } else {
         EmptyDiskStep::Wait
@@ -86,6 +89,7 @@ mod tests {
     use super::EmptyDiskStep::{Create, MayPrepare, Rejoin, Wait};
     use super::PeerDisk::{Empty, NoRecord, Prepared, Uninformed, Witness};
     use super::*;
+    use crate::mutant;
 
     /// The disk of each of three members, and whether the member has run since the cluster last had no data at all.
     /// No member remembers another one, which is the worst case.
@@ -137,6 +141,20 @@ mod tests {
     #[test]
     fn a_lost_disk_never_votes_again_while_any_member_has_data() {
         assert!(explore(true).contains(&[(NoRecord, true), (Empty, true), (Prepared, false)]));
+    }
+
+    #[test]
+    #[should_panic(expected = "votes again after it lost its disk")]
+    fn a_bootstrap_despite_a_silent_member_is_detected() {
+        mutant::set(Some(ControlMutant::SilenceMeansEmpty));
+        explore(true);
+    }
+
+    #[test]
+    #[should_panic(expected = "votes again after it lost its disk")]
+    fn a_start_without_preparation_is_detected() {
+        mutant::set(Some(ControlMutant::UnpreparedDiskStarts));
+        explore(true);
     }
 
     #[test]

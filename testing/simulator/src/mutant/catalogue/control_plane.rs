@@ -138,6 +138,20 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             expected: Elsewhere(PromisesGrow),
         },
         CatalogueEntry {
+            name: "silence-means-empty",
+            title: "A bootstrap without all members",
+            change: "An empty disk is prepared for a bootstrap although a member has not responded.",
+            outcome: "That member has the cluster's data, and the disk replaces a lost one whose promises are gone.",
+            expected: Elsewhere(PromisesGrow),
+        },
+        CatalogueEntry {
+            name: "unprepared-disk-starts",
+            title: "An empty disk that trusts its peers' memory",
+            change: "An empty disk that nobody has prepared starts under its initial identity.",
+            outcome: "The peers that respond have missed the earlier disk, so the member votes without its promises.",
+            expected: Elsewhere(PromisesGrow),
+        },
+        CatalogueEntry {
             name: "stopped-keyspace-unnamed",
             title: "A permit that hides its cost",
             change: "A maintenance permit does not name the keyspaces that stop with the node.",
