@@ -81,6 +81,10 @@ paxos::mutants! {
     RevokedNodeServes = "revoked-node-serves", "U10";
     /// A node serves a keyspace without the client CA that the keyspace's state requires.
     RequiredCaIgnored = "required-ca-ignored", "U11";
+    /// A removed node is admitted again with its old certificate.
+    RemovedNodeRejoins = "removed-node-rejoins", "U12";
+    /// A node trusts a CA whose revocation list has been unusable since the node started.
+    UnreadListIgnored = "unread-list-ignored", "U14";
     /// A node with an empty disk is admitted whatever the assessment finds.
     JoinUnassessed = "join-unassessed", "V7";
     /// A join document is used although too few members have responded.

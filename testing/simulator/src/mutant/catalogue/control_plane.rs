@@ -369,6 +369,20 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             expected: Elsewhere(Replies),
         },
         CatalogueEntry {
+            name: "removed-node-rejoins",
+            title: "A removed node that joins again",
+            change: "A removed node is admitted again with its old certificate.",
+            outcome: "Whoever has the retired machine gets a copy of all data, and a vote.",
+            expected: Elsewhere(Replies),
+        },
+        CatalogueEntry {
+            name: "unread-list-ignored",
+            title: "A damaged revocation list",
+            change: "A node trusts a CA whose revocation list has been unusable since the node started.",
+            outcome: "After a restart, a revoked client can use every port that trusts that CA.",
+            expected: Elsewhere(Replies),
+        },
+        CatalogueEntry {
             name: "catalogue-barrier-skipped",
             title: "A step towards outdated members",
             change: "A leader changes the members of its keyspace without first catching up in `default`.",
