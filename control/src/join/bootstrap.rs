@@ -1,9 +1,9 @@
 //! Whether removed initial members could bootstrap a second cluster.
 //!
-//! An initial member with an empty disk bootstraps once it forms both quorums of the initial configuration with those
-//! that have no record of it. It knows only the initial members, and the cluster no longer connects to a removed node.
-//! So once the removed ones form these quorums, only the deadline of `--bootstrap`, or a present member among their
-//! seeds, stops them.
+//! With `--bootstrap`, an initial member with an empty disk starts once it forms both quorums of the initial
+//! configuration with those that have no record of it. It knows only the initial members, and the cluster no longer
+//! connects to a removed node. So once the removed ones form these quorums, only the flag's deadline, or a present
+//! member among their seeds, stops them. Without the flag they wait (A15).
 
 use std::slice;
 

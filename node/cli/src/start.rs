@@ -43,8 +43,8 @@ pub(super) struct Arguments {
     #[command(flatten)]
     overrides: SettingsOverrides,
     /// For tests and unattended set-ups: creates a new cluster without waiting for `synod bootstrap`, and fails if the
-    /// node has data. With a UTC deadline at most a day ahead, such as 2027-01-31T14:00:00Z, the flag applies only until
-    /// then and is ignored if the node has data. While it applies, a node that has lost its disk may vote again
+    /// node has data. With a UTC deadline at most a day ahead, such as 2027-01-31T14:00:00Z, the flag applies only
+    /// until then and is ignored if the node has data. While it applies, a node that has lost its disk may vote again
     #[arg(long, value_name = "UNTIL", env = "SYNOD_BOOTSTRAP", value_parser = BootstrapMode::parse)]
     #[arg(num_args = 0..=1, default_missing_value = "true")]
     bootstrap: Option<BootstrapMode>,

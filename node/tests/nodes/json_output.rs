@@ -12,6 +12,8 @@ const CASES: &str = "\
 1 /risks            start --settings n1.toml
 1 /risks            dev --data-dir certs --port PORT --admin-port PORT
 0 /nodes            init shop --node 127.0.0.1,a
+0 /created          bootstrap
+1 /risks            bootstrap --endpoints CLOSED --wait 0s
 0 /valid            settings check n1.toml
 2 /risks            demo --rtt missing
 0 /0/status         status

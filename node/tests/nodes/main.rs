@@ -15,6 +15,7 @@ mod archiver;
 mod backup;
 mod backup_files;
 mod bench;
+mod bootstrap;
 mod catch_up;
 mod clients;
 mod compaction;

@@ -43,7 +43,7 @@ pub enum DirectoryStatus {
 }
 
 impl Store {
-    /// The file with which a node marks a directory in which it may create a store. The directory still counts as empty.
+    /// The file that marks a directory in which a node may create a store. The directory still counts as empty.
     pub const BOOTSTRAP_PERMIT: &str = "bootstrap-permit";
 
     /// Creates an empty data directory and its parents durably, unless it exists.

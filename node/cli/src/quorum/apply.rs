@@ -302,9 +302,9 @@ impl ConfigurationChange<'_> {
 
         let names = Vec::from_iter(removed.iter().map(|member| member.name.as_str()));
         Some(format!(
-            "after this change, a quorum of the initial members has left the cluster ({}). On empty disks, they would \
-             form a second cluster with the same ID, unless their --bootstrap deadline has passed. Remove that flag, \
-             or disable their services, before you wipe them",
+            "after this change, a quorum of the initial members has left the cluster ({}). On empty disks, \
+             `synod bootstrap`, or a --bootstrap deadline that has not passed, would make them a second cluster with \
+             the same ID. Disable their services before you wipe them",
             names.join(", ")
         ))
     }
