@@ -28,6 +28,12 @@ CASES = [
     "--network host-network --domain db.acme.test --region 1=3 --region n2=3 --region or=4",
     "--region local=3 --survive zone",
 ]
+DEFAULTS = {
+    "SYNOD_ADMIN_CLIENT_PORT_OPERATIONS": "false",
+    "SYNOD_CLIENT_TLS_TRUSTED_CA_FILE": "/etc/synod/certificates/ca.pem",
+    "SYNOD_COMPACTION_MODE": "age",
+    "SYNOD_COMPACTION_KEEP": "24h",
+}
 
 
 def run(synod: str, directory: Path, line: str) -> Object:
@@ -80,6 +86,8 @@ def pod_faults(synod: str, region: Region, shop: Path) -> Iterator[str]:
         mount(region, Path(root))
         for index, member in enumerate(members):
             given = region.environment(index)
+            if "SYNOD_BOOTSTRAP" in given or any(given.get(name) != value for name, value in DEFAULTS.items()):
+                yield f"{member['name']} has a deadline, or lacks a default of a new cluster: {given}"
             variables = {name: value.replace("/etc/synod/", f"{root}/etc/synod/") for name, value in given.items()}
             command = [synod, "settings", "check", f"{root}/etc/synod/settings/synod.toml", "--output=json"]
             done = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)

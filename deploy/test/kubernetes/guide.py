@@ -32,7 +32,7 @@ class Regions:
         self.administrator = Harness(directory, MACHINES)
         self.clients = {name: Harness(directory, MACHINES, number) for number, name in enumerate(REGIONS, 1)}
         for client in self.clients.values():
-            client.has_tls = True
+            client.has_tls = client.has_client_certificate = True
 
     def follow(self, words: str, page: str = PAGE) -> str:
         """Runs the guide's block with these words. Its output must have the lines of the text block that follows it."""
@@ -91,20 +91,22 @@ def check_output(expected: str, output: str) -> None:
 
 
 def helm_commands(text: str) -> list[list[str]]:
-    """The words of each Helm command, up to its deadline."""
-    commands = re.findall(r"^ *(helm --kube-context .*bootstrapUntil)=", text.replace("\\\n", " "), re.MULTILINE)
+    """The words of each Helm command."""
+    commands = re.findall(r"^ *(helm --kube-context .*)$", text.replace("\\\n", " "), re.MULTILINE)
     return [command.split() for command in commands]
 
 
 def install(regions: Regions) -> None:
     output = regions.follow("./dev image")
     assert helm_commands(output) == helm_commands(manual(PAGE, "./dev image")), f"init prints others:\n{output}"
+    (bootstrap,) = [line for line in manual(PAGE, "rollout status").splitlines() if "synod bootstrap" in line]
+    assert bootstrap in output, f"init prints another command:\n{output}"
+    wait_for_output("the status of the guide", lambda: regions.follow("rollout status statefulset"))
     for client in regions.clients.values():
         client.wait_until_ready()
         pulled = [pod["status"]["containerStatuses"][0]["imageID"] for pod in client.pods().values()]
         assert all(image.partition("@")[2] in output for image in pulled), f"{pulled} is not the pushed image"
         assert {pod["spec"]["containers"][0]["image"] for pod in client.pods().values()} == {IMAGE}
-    wait_for_output("the status of the guide", lambda: regions.follow("rollout status statefulset"))
 
 
 def write(regions: Regions) -> None:
@@ -112,9 +114,11 @@ def write(regions: Regions) -> None:
     # The harness expects the CA there.
     (regions.administrator.directory / "tls").symlink_to("shop/ca")
     for client in regions.clients.values():
-        client.shell("kubectl create configmap synod-ca --from-file=shop/ca/ca.pem")
+        client.shell("kubectl create configmap synod-ca --from-file=shop/ca/{ca.pem,client-root.pem,client-root.key}")
         client.start_writer()
         assert client.shell(f"kubectl exec writer -- {client.etcdctl} get hello").split() == ["hello", "world"]
+        stranger = "etcdctl --cacert /tls/ca.pem --endpoints https://synod.synod.svc:2379"
+        assert "world" not in client.shell(f"kubectl exec writer -- {stranger} get hello || true")
 
 
 def monitor(regions: Regions) -> None:

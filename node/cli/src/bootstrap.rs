@@ -55,12 +55,6 @@ impl BootstrapMode {
     }
 }
 
-/// Formats a time in UTC as a value of `--bootstrap`.
-pub(super) fn format_timestamp(time: OffsetDateTime) -> String {
-    let (hour, minute, second) = time.to_hms();
-    format!("{}T{hour:02}:{minute:02}:{second:02}Z", time.date())
-}
-
 fn parse_timestamp(text: &str) -> Option<OffsetDateTime> {
     let Timestamp(milliseconds) = Timestamp::parse(text, Timestamp::now()).ok()?;
     OffsetDateTime::UNIX_EPOCH.checked_add(Duration::milliseconds(milliseconds))

@@ -6,7 +6,7 @@ use layout::kubernetes::{Pod, Region, VALUES_FILE, region_file};
 use serde_json::json;
 
 use super::add_node::open;
-use super::helm::{join_command, kubectl};
+use super::helm::{install_command, kubectl};
 use super::report::update_scrape_config;
 use super::{Arguments, freshness};
 use crate::output::{format_warnings, print_result};
@@ -24,7 +24,7 @@ pub(super) fn run(arguments: &Arguments, region: &Region) -> Result<()> {
 
     let first = &installation.regions[0].name;
     let names = Vec::from_iter(added.iter().map(Pod::member_name)).join(" ");
-    let install_command = join_command(installation, directory.root(), &region.name);
+    let install = install_command(installation, directory.root(), &region.name);
     let promote_command = format!(
         "{} exec synod-0 -- /usr/bin/synod member promote {names}",
         kubectl(installation, first)
@@ -33,7 +33,7 @@ pub(super) fn run(arguments: &Arguments, region: &Region) -> Result<()> {
         "Added the region {}, with {names}.{}\n\n\
          {} is a copy of the values of {first}. Check that it has the image that runs now.\n\
          If it has peerRanges, add the new region's in every region, and upgrade those. Then install it:\n  \
-         {install_command}\n\n\
+         {install}\n\n\
          Its nodes join as learners. If the quorum system names regions, they get their votes from a new one \
          (docs/operating/change-quorums.md). Otherwise, when all have started, run:\n  \
          {promote_command}",
@@ -47,7 +47,7 @@ pub(super) fn run(arguments: &Arguments, region: &Region) -> Result<()> {
         json!({
             "cluster": directory.ca().cluster(),
             "nodes": Vec::from_iter(added.iter().map(node)),
-            "install_commands": [install_command],
+            "install_commands": [install],
             "promote_command": promote_command,
             "warnings": warnings,
         }),

@@ -16,15 +16,7 @@ const RELEASE: &str = "synod";
 const FIRST_FORWARDED_PORT: usize = 17481;
 
 /// Returns the command that installs a region's release.
-pub(super) fn install_command(installation: &Installation, root: &Path, region: &str, deadline: &str) -> String {
-    format!(
-        "{} --set bootstrapUntil={deadline}",
-        join_command(installation, root, region)
-    )
-}
-
-/// Returns the command that installs the release of a region whose pods join the running cluster.
-pub(super) fn join_command(installation: &Installation, root: &Path, region: &str) -> String {
+pub(super) fn install_command(installation: &Installation, root: &Path, region: &str) -> String {
     let [values, secrets] = [VALUES_FILE, SECRETS_FILE].map(|name| quote(&region_file(root, region, name)));
     let helm = helm(installation, region, "install");
     format!("{helm} --create-namespace -f {values} -f {secrets}")

@@ -163,6 +163,7 @@ impl KubernetesPlan {
             peer_ranges: options.peer_ranges.clone(),
             storage: options.storage.clone(),
             ipv6: arguments.ipv6,
+            requires_client_certificates: !arguments.insecure,
         };
         Ok(KubernetesPlan {
             installation,

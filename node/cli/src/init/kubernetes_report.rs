@@ -6,20 +6,14 @@ use std::path::PathBuf;
 use anyhow::Result;
 use layout::certs::CertificateFiles;
 use layout::kubernetes::{Network, Region, SECRETS_FILE, VALUES_FILE, region_file};
-use layout::{CA_DIR, Ports, SCRAPE_CONFIG_FILE, TOKEN_FILE};
+use layout::{CA_DIR, Ports, ROOT_CLIENT, SCRAPE_CONFIG_FILE, TOKEN_FILE};
 use quorum::goal::Survive;
 use serde::Serialize;
-use time::{Duration, OffsetDateTime};
 
 use super::Arguments;
 use super::helm::{install_command, kubectl};
 use super::kubernetes::{KubernetesPlan, ZONES_PER_REGION};
-use super::report::{TWO_REGIONS, Tolerance, describe_monitoring};
-use crate::bootstrap::format_timestamp;
-
-/// How long pods with empty disks may bootstrap the cluster. It is short, because Kubernetes replaces a lost disk by
-/// itself.
-const BOOTSTRAP_WINDOW: Duration = Duration::minutes(30);
+use super::report::{TWO_REGIONS, Tolerance, describe_monitoring, quote};
 
 #[derive(Debug, Serialize)]
 pub(super) struct KubernetesReport {
@@ -36,15 +30,20 @@ pub(super) struct KubernetesReport {
     image: String,
     ca_file: PathBuf,
     ca_key_file: PathBuf,
+    /// The first client's certificate, if clients need one.
+    client_cert_file: Option<PathBuf>,
+    client_key_file: Option<PathBuf>,
     token_file: PathBuf,
     prometheus_file: PathBuf,
-    bootstrap_until: String,
     regions: Vec<RegionReport>,
     install_commands: Vec<String>,
+    bootstrap_command: String,
     status_command: String,
     client_endpoint: String,
     #[serde(skip)]
     network: Option<Network>,
+    #[serde(skip)]
+    root: PathBuf,
 }
 
 #[derive(Debug, Serialize)]
@@ -56,9 +55,9 @@ struct RegionReport {
 }
 
 impl KubernetesReport {
-    pub(super) fn new(arguments: &Arguments, plan: &KubernetesPlan, now: OffsetDateTime) -> Result<KubernetesReport> {
+    pub(super) fn new(arguments: &Arguments, plan: &KubernetesPlan) -> Result<KubernetesReport> {
         let (installation, root) = (&plan.installation, arguments.directory());
-        let bootstrap_until = format_timestamp(now + BOOTSTRAP_WINDOW);
+        let first = kubectl(installation, &installation.regions[0].name);
         let ca = CertificateFiles::for_ca(&root.join(CA_DIR));
         let describe = |region: &Region| RegionReport {
             name: region.name.clone(),
@@ -66,10 +65,15 @@ impl KubernetesReport {
             values_file: region_file(root, &region.name, VALUES_FILE),
             secrets_file: region_file(root, &region.name, SECRETS_FILE),
         };
-        let install = |region: &Region| install_command(installation, root, &region.name, &bootstrap_until);
+        let install = |region: &Region| install_command(installation, root, &region.name);
         let hazards = plan.expected.hazards_with_regions();
         let mut warnings = Vec::from_iter(hazards.iter().map(ToString::to_string));
-        warnings.push("clients need no login until you enable authentication (docs/operating/security.md)".to_owned());
+        let client = CertificateFiles::for_client(&root.join(CA_DIR), ROOT_CLIENT);
+        let is_closed = plan.values.requires_client_certificates;
+        if !is_closed {
+            let warning = "with --insecure, whoever reaches the client port can read and change all keys";
+            warnings.push(format!("{warning} (docs/operating/security.md)"));
+        }
         Ok(KubernetesReport {
             cluster: plan.cluster.name.clone(),
             system: plan.cluster.system.clone(),
@@ -81,17 +85,18 @@ impl KubernetesReport {
             image: plan.values.image.clone(),
             ca_file: ca.certificate,
             ca_key_file: ca.key,
+            client_cert_file: is_closed.then_some(client.certificate),
+            client_key_file: is_closed.then_some(client.key),
             token_file: root.join(TOKEN_FILE),
             prometheus_file: root.join(SCRAPE_CONFIG_FILE),
             regions: installation.regions.iter().map(describe).collect(),
             install_commands: installation.regions.iter().map(install).collect(),
-            status_command: format!(
-                "{} exec synod-0 -- /usr/bin/synod status",
-                kubectl(installation, &installation.regions[0].name)
-            ),
+            // `exec` fails until the pod's container runs.
+            bootstrap_command: format!("until {first} exec synod-0 -- synod bootstrap; do sleep 5; done"),
+            status_command: format!("{first} exec synod-0 -- /usr/bin/synod status"),
             client_endpoint: format!("https://{}:{}", installation.service_host(), Ports::DEFAULT.clients),
             network: installation.network,
-            bootstrap_until,
+            root: root.to_owned(),
         })
     }
 
@@ -138,19 +143,24 @@ impl fmt::Display for KubernetesReport {
             self.requirements.join("\n  - ")
         )?;
         writeln!(f, "\nInstall each region:\n  {}", self.install_commands.join("\n  "))?;
-        writeln!(
-            f,
-            "If not all pods have started in {} minutes, repeat these with \
-             `upgrade --install` and a later bootstrapUntil.",
-            BOOTSTRAP_WINDOW.whole_minutes()
-        )?;
-        writeln!(f, "\nWhen the pods are ready, run:\n  {}", self.status_command)?;
+        writeln!(f, "\nThen create the cluster, and check it:")?;
+        writeln!(f, "  {}\n  {}", self.bootstrap_command, self.status_command)?;
         writeln!(
             f,
             "Clients use {} in their own region, with the CA {}. Their pods need the label synod.dev/client=true.",
             self.client_endpoint,
             self.ca_file.display()
         )?;
+        if let Some((certificate, key)) = self.client_cert_file.as_ref().zip(self.client_key_file.as_ref()) {
+            let [ca, certificate, key, root] = [&self.ca_file, certificate, key, &self.root].map(|path| quote(path));
+            writeln!(
+                f,
+                "\nThe nodes reject clients without a certificate. Use yours with etcdctl, and issue one for each \
+                 application:\n  \
+                 export ETCDCTL_CACERT={ca} ETCDCTL_CERT={certificate} ETCDCTL_KEY={key}\n  \
+                 synod certs client --dir {root} --name NAME"
+            )?;
+        }
         write!(f, "\n{}", describe_monitoring(&self.prometheus_file))?;
         if self.network == Some(Network::LbPerPod) {
             f.write_str(

@@ -28,11 +28,7 @@ fn report(line: &str) -> Result<Value> {
         arguments.kubernetes.check_unused()?;
     }
     let plan = KubernetesPlan::new(&arguments)?;
-    Ok(json!(KubernetesReport::new(
-        &arguments,
-        &plan,
-        OffsetDateTime::UNIX_EPOCH
-    )?))
+    Ok(json!(KubernetesReport::new(&arguments, &plan)?))
 }
 
 fn init(root: &Path, line: &str) -> ExitCode {
@@ -277,6 +273,27 @@ fn an_added_region_gets_unused_numbers_and_leaves_the_others_alone() {
     );
     assert!(read(root, "prometheus.yaml").contains("node: \"sa-1-2\""));
     assert_eq!(others(), before);
+}
+
+#[test]
+fn a_new_cluster_is_closed_keeps_a_day_of_history_and_has_no_deadline() {
+    for (flag, is_closed) in [("", true), (" --insecure", false)] {
+        let (root, line) = (tempfile::tempdir().expect("a directory"), format!("{NEW} {NINE}{flag}"));
+        let root = root.path();
+        assert_eq!(init(root, &line), ExitCode::SUCCESS);
+        assert_eq!(init(root, "shop --add-region sa-1=1"), ExitCode::SUCCESS);
+        assert_eq!(root.join("ca/client-root.key").exists(), is_closed);
+        for region in ["us-1", "sa-1"] {
+            let [values, secrets] = ["values", "secrets"].map(|name| read(root, &format!("{region}/{name}.yaml")));
+            assert!(values.contains("compaction: {mode: age, keep: 24h}"), "{values}");
+            assert_eq!(values.contains("trusted_ca_file"), is_closed, "{values}");
+            assert_eq!(secrets.contains("crl.pem"), is_closed);
+        }
+
+        let report = report(&line).expect("valid");
+        assert_eq!(report["warnings"].to_string().contains("--insecure"), !is_closed);
+        assert!(!report.to_string().contains("bootstrapUntil"), "{report}");
+    }
 }
 
 #[test]

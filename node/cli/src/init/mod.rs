@@ -37,7 +37,6 @@ use layout::kubernetes::Region;
 use layout::{ClusterLayout, NodeLayout, Ports, REMOTE_RELUCTANCE};
 use quorum::NodeId;
 use quorum::goal::Survive;
-use time::OffsetDateTime;
 
 use crate::output::{exit_code, invalid_usage, print_result};
 use kubernetes::{KubernetesOptions, KubernetesPlan};
@@ -161,7 +160,7 @@ fn write(arguments: &Arguments, layout: &ClusterLayout) -> Result<()> {
 }
 
 fn write_for_kubernetes(arguments: &Arguments, plan: &KubernetesPlan) -> Result<()> {
-    let report = KubernetesReport::new(arguments, plan, OffsetDateTime::now_utc())?;
+    let report = KubernetesReport::new(arguments, plan)?;
     plan.installation
         .write(&plan.cluster, &plan.values, arguments.directory())?;
     print_result(&report, &report);

@@ -8,8 +8,12 @@ use quorum::goal::Survive;
 
 use super::{Installation, Network, Region, VALUES_FILE, region_file};
 use crate::certs::{CertificateFiles, check_host};
+use crate::client_certificates::{CRL_FILE, ROOT_CLIENT, RevokedSerials};
 use crate::files::{create_root, creating, write_new};
 use crate::{CA_DIR, ClusterDirectory, ClusterLayout, LayoutError, NODE_DAYS};
+
+/// Where the chart mounts `certificateFiles`.
+const CERTIFICATES_IN_POD: &str = "/etc/synod/certificates";
 
 /// The values that only the chart needs.
 #[derive(Clone, Debug)]
@@ -24,6 +28,8 @@ pub struct ChartValues {
     pub storage: Option<String>,
     /// Whether the ports listen on IPv6 too.
     pub ipv6: bool,
+    /// Whether clients need a certificate of the cluster's CA.
+    pub requires_client_certificates: bool,
 }
 
 impl Installation {
@@ -43,6 +49,12 @@ impl Installation {
         create_root(root, &ca)?;
 
         let ca_dir = root.join(CA_DIR);
+        if values.requires_client_certificates {
+            let list = ca.sign_revocations(&RevokedSerials::new())?;
+            write_new(&ca_dir.join(CRL_FILE), &list, 0o644)?;
+            let issued = ca.issue_client(ROOT_CLIENT, NODE_DAYS)?;
+            issued.write_client(&ca_dir, ROOT_CLIENT, false)?;
+        }
         for node in &cluster.nodes {
             let identity = cluster.identity(node)?;
             ca.issue(&identity, &[], NODE_DAYS)?.write(&ca_dir, &identity, false)?;
@@ -106,9 +118,22 @@ impl Installation {
                 "certificates: values",
                 "tls: {enabled: true}",
                 "monitoring: {dashboards: true}",
+                "settings:",
+                "  # Only the admin port, with the admin token, changes the cluster.",
+                "  admin: {client_port_operations: false}",
+                "  # How far back watches and reads of earlier revisions can begin. Older history is discarded.",
+                "  compaction: {mode: age, keep: 24h}",
             ]
             .map(str::to_owned),
         );
+        if values.requires_client_certificates {
+            lines.extend([
+                "  # Clients need a certificate of this CA, which `synod certs client` issues.".to_owned(),
+                "  client_tls:".to_owned(),
+                format!("    trusted_ca_file: {CERTIFICATES_IN_POD}/ca.pem"),
+                format!("    client_crl_file: {CERTIFICATES_IN_POD}/{CRL_FILE}"),
+            ]);
+        }
         lines.join("\n") + "\n"
     }
 }
