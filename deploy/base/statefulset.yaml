@@ -84,9 +84,8 @@ spec:
               value: /etc/synod/certificates/node-$(POD_INDEX).pem
             - name: SYNOD_CERTIFICATES_KEY
               value: /etc/synod/certificates/node-$(POD_INDEX).key
-            # The bootstrap deadline: until this time, a node with an empty disk starts as an initial member of a new cluster.
-            # Without a deadline, a node that lost its disk would bootstrap again, and vote against promises that it has
-            # forgotten.
+            # A new cluster waits for `synod bootstrap`. Tests and unattended set-ups can instead put a deadline into this
+            # ConfigMap: until then, nodes with empty disks create a cluster by themselves.
             - name: SYNOD_BOOTSTRAP
               valueFrom:
                 configMapKeyRef:

@@ -6,7 +6,8 @@ topology: ""
 # Your own manifests instead of a topology: --set-file manifests=FILE, with the output of `kubectl kustomize`.
 manifests: ""
 
-# Until this time, at most a day ahead, pods with empty disks bootstrap a new cluster. An expired value can stay.
+# A new cluster waits for `synod bootstrap`. Only for tests and unattended set-ups: until this time, at most a day ahead, pods with
+# empty disks create a cluster by themselves, and a pod that has lost its disk may vote again. An expired value can stay.
 #     --set bootstrapUntil=$(date -u -d '+15 min' +%FT%TZ)
 bootstrapUntil: null
 
@@ -68,6 +69,7 @@ trafficDistribution: ""
 terminationGracePeriodSeconds: null
 
 # Settings of synod.toml, such as {log: {level: debug}}. A change causes a rolling restart.
+# A new cluster in one region keeps a day of history, unless you set compaction.mode or compaction.keep.
 settings: {}
 
 storage:

@@ -394,6 +394,7 @@ def only_new_clusters_close_the_client_port() -> Iterator[str]:
     waiting = at(installed, "StatefulSet/synod")
     disk = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data-synod-1"}}
     cases: list[tuple[str, Object, list[Object], object]] = [
+        ("an installation without a deadline", {}, [disk | {"metadata": {"name": "other"}}], ["false"]),
         ("an installation after its deadline", expired, [disk | {"metadata": {"name": "other"}}], ["false"]),
         ("a later deadline for waiting pods", new, [waiting, disk], ["false"]),
         ("a deadline for ready pods", new, [waiting | {"status": {"readyReplicas": 3}}, disk], [None]),
@@ -409,6 +410,30 @@ def only_new_clusters_close_the_client_port() -> Iterator[str]:
     for name, values, running, wanted in cases:
         if (found := setting(values, running)) != wanted:
             yield f"{name}: {CLIENT_PORT_VARIABLE} is {found}, not {wanted}"
+
+
+def only_new_clusters_get_a_day_of_history() -> Iterator[str]:
+    def kept(values: Object, running: list[Object]) -> object:
+        objects = template(values | {"certificates": "secret"}, running=running)
+        return at(objects, "ConfigMap/synod-security data SYNOD_COMPACTION_KEEP")
+
+    other = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "other"}}
+    installed = template({"certificates": "secret"}, running=[other])
+    for item in installed:
+        item["metadata"]["annotations"] = {"meta.helm.sh/release-name": "synod"}
+    older = copy.deepcopy(installed)
+    at(older, "ConfigMap/synod-security")["data"] = {"client_port_operations": "false"}
+    cases: list[tuple[str, Object, list[Object], object]] = [
+        ("a new cluster", {}, [other], "24h"),
+        ("its upgrade", {}, installed, "24h"),
+        ("its own mode", {"settings": {"compaction": {"mode": "revisions"}}}, installed, None),
+        ("the upgrade of an older cluster", {}, older, None),
+        ("the disks of an older cluster", {}, [other | {"metadata": {"name": "data-synod-1"}}], None),
+        ("a region that may join an older cluster", {"topology": "grid-3x3/eu-west-1"}, [other], None),
+    ]
+    for name, values, running, wanted in cases:
+        if (found := kept(values, running)) != wanted:
+            yield f"{name}: the history is kept for {found}, not {wanted}"
 
 
 def faults(synod: str, versions: list[str]) -> Iterator[str]:
@@ -433,6 +458,7 @@ def faults(synod: str, versions: list[str]) -> Iterator[str]:
     yield from certificates_are_renewed_on_request()
     yield from renewal_needs_no_api_server()
     yield from only_new_clusters_close_the_client_port()
+    yield from only_new_clusters_get_a_day_of_history()
     yield from bootstrap.faults(synod)
 
 

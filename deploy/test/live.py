@@ -99,11 +99,12 @@ class Trial:
         """Starts all pods for the first time."""
         refused = next(iter(self.pods.values()))
         refused.start()
-        wait_for(f"{refused.name} asks for admission", lambda: "not admitted yet" in refused.last_words())
-        self.check(not refused.probe("startup"), "a node without data started without the founding ConfigMap")
-        self.stop([refused.name], drained=False)
+        wait_for(f"{refused.name} waits, and passes its startup probe", lambda: refused.probe("startup"))
+        self.check(not refused.probe("readiness"), "a node without data is ready before the bootstrap")
         for pod in self.pods.values():
-            pod.start(founding=True)
+            if pod is not refused:
+                pod.start()
+        self.operate(None, "bootstrap")
         for name, pod in self.pods.items():
             wait_for(f"{name} is ready", lambda pod=pod: pod.probe("readiness"))
         leader = self.leader()

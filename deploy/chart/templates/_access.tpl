@@ -52,8 +52,8 @@
 {{- end }}
 
 {{- /*
-A new cluster gets its token through the ConfigMap synod-security, so that the pod template stays the same after the bootstrap
-deadline. .token puts the token into the pod template itself.
+A new cluster gets its token through the ConfigMap synod-security, so that the pod template stays the same once the cluster
+is no longer new. .token puts the token into the pod template itself.
 */ -}}
 {{- define "synod.config.token" }}
   {{- $values := (first .).Values }}

@@ -15,8 +15,8 @@ Computes .config once: the defaults of the topology (or of `manifests`), overrid
     {{- $_ := set . "defaults" (deepCopy $config) }}
     {{- /* Even an empty list has fields, unless there is no API server, as in `helm template` and Argo CD. Helm itself lists Secrets. */}}
     {{- $_ := set $config "seesCluster" (not (empty (lookup "v1" "Secret" $config.namespace ""))) }}
-    {{- range list "pods" "settings" "storage" "certificates" "renewal" "backup" "bucket" "drill" "monitoring" "security" "running"
-        "bootstrapped" "zones" "certificateFiles" "tls" "tlsFiles" "token" "ports" }}
+    {{- range list "pods" "settings" "storage" "certificates" "renewal" "backup" "bucket" "drill" "monitoring" "security" "history"
+        "running" "bootstrapped" "zones" "certificateFiles" "tls" "tlsFiles" "token" "ports" }}
       {{- include (print "synod.config." .) (list $ $config) }}
     {{- end }}
     {{- $_ := set .defaults "Files" .Files }}
@@ -336,7 +336,7 @@ times in ASCII.
 
 {{- /*
 Closes cluster-wide operations on the client port of a new installation. .Release.IsInstall cannot tell one, because it is always true
-in Argo CD, but a bootstrap deadline in the future can, and so can a namespace without disks.
+in Argo CD, but a namespace without disks can, and so can a bootstrap deadline in the future.
 */ -}}
 {{- define "synod.config.security" }}
   {{- $config := last . }}
@@ -362,6 +362,22 @@ in Argo CD, but a bootstrap deadline in the future can, and so can a namespace w
     {{- $_ := set $config "omitSecurityVariable" (not $readsConfigMap) }}
   {{- end }}
   {{- $_ := set $config "closesClientPort" (or $config.isNew (eq (dig "data" "client_port_operations" "" $existing) "false")) }}
+{{- end }}
+
+{{- /*
+A new cluster in one region keeps a day of history. The ConfigMap synod-security carries that through upgrades, and leaves older
+releases alone. A region of several may be joining a cluster that keeps all history, so `synod init` sets it in the values instead.
+*/ -}}
+{{- define "synod.config.history" }}
+  {{- $values := (first .).Values }}
+  {{- $config := last . }}
+  {{- $defaults := dict "SYNOD_COMPACTION_MODE" "age" "SYNOD_COMPACTION_KEEP" "24h" }}
+  {{- $isAlone := and (eq $config.initialNodes (len $config.members)) (not $config.addedPod) }}
+  {{- if regexMatch "(?i)compaction[._](mode|keep)" (toJson (list $config.settings $values.patches)) }}
+    {{- with $config.security }}{{ $_ := set $config "security" (omit . "SYNOD_COMPACTION_MODE" "SYNOD_COMPACTION_KEEP") }}{{ end }}
+  {{- else if and $config.isNew $config.seesCluster $isAlone (not $values.manifests) }}
+    {{- $_ := merge $config.security $defaults }}
+  {{- end }}
 {{- end }}
 
 {{- /* Keeps the image and replica count that the operator has set, and the pod template of 0.2.0 during an adoption. */ -}}

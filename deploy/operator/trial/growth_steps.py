@@ -39,6 +39,7 @@ def install_three_nodes(world: World) -> str:
     resources = "resources.cpu=100m,resources.memory=512Mi"
     world.shell(f"helm -n synod install synod deploy/chart -f nodes.yaml --set {resources}")
     world.shell(f"helm -n synod install synod-operator deploy/operator/chart --set image={OPERATOR}")
+    world.shell("until kubectl -n synod exec synod-0 -- synod bootstrap; do sleep 5; done")
     cluster = {"regions": [{"name": REGION, "nodes": 3}]}
     create_resource(world, f"{RESOURCES}/synod/synodclusters", "SynodCluster", "main", cluster)
     world.all_ready(3)

@@ -56,7 +56,8 @@ def assert_operators_change_nothing(world: World) -> None:
 def install_two_sites(world: World) -> str:
     for site in world.regions:
         world.shell(f"kubectl --context {site} label nodes --all synod.dev/dedicated=true")
-    world.shell(block("cat >sites.yaml", CHART_MANUAL).replace("\nEND\n", "\noperator: true\nsettings: {listen: {domain: synod.example}}\nEND\n"))
+    values = "operator: true\nsettings: {listen: {domain: synod.example}, "
+    world.shell(block("cat >sites.yaml", CHART_MANUAL).replace("settings: {", values))
     for site in world.regions:
         world.shell(f"helm --kube-context {site} -n synod install synod-operator deploy/operator/chart --set image={OPERATOR}")
     cluster = {"regions": [{"name": site, "nodes": 2} for site in world.regions], "quorums": {"system": "majority"}}

@@ -51,6 +51,8 @@ def run_steps(arguments: argparse.Namespace) -> None:
     """Runs in the network namespace of the clusters."""
     first, *others = SCENARIOS[arguments.scenario]
     world = World(arguments.inside, layout_of(arguments.scenario))
+    binary = next(iter(images_of(arguments.scenario, arguments).values()))
+    world.needs_deadline = subprocess.run([binary, "bootstrap", "--help"], capture_output=True).returncode != 0
     for step in [first, *(step for step in others if not arguments.only or step.__name__ in arguments.only)]:
         world.run_step(step)
 

@@ -75,7 +75,11 @@ def wait_for_zones_and_verdict(world: World) -> None:
 
 
 def install_charts(world: World, more_values: str) -> str:
-    world.shell(block("cat >nodes.yaml").replace("\nEND\n", f"{more_values}END\n"))
+    commands = block("cat >nodes.yaml")
+    if world.needs_deadline:
+        commands = commands.rpartition("until kubectl")[0]
+        more_values += "bootstrapUntil: \"$(date -u -d '+15 min' +%FT%TZ)\"\n"
+    world.shell(commands.replace("\nEND\n", f"{more_values}END\n"))
     world.shell(block("cat >cluster.yaml"))
     world.all_ready()
     wait_for_zones_and_verdict(world)

@@ -53,6 +53,8 @@ class World:
         self.trackers = {region: PodTracker(api) for region, api in self.regions.items()}
         # Kubernetes needs almost a minute to notice that these regions' pods are not ready.
         self.powered_off: set[str] = set()
+        # Whether the first image is a release without `synod bootstrap`.
+        self.needs_deadline = False
         for tracker in self.trackers.values():
             tracker.poll()
             tracker.start()

@@ -43,7 +43,7 @@ def renew(harness: Harness) -> None:
     change_certificates(harness, manual(CHART_MANUAL, "renewCertificates"))
     version = "kubectl -n synod get secret synod-certificates -o jsonpath={.metadata.resourceVersion}"
     renewed = harness.shell(version)
-    notes = harness.shell(f"{UPGRADE}; helm -n synod rollback synod; {UPGRADE} --set bootstrapUntil=")
+    notes = harness.shell(f"{UPGRADE}; helm -n synod rollback synod; {UPGRADE}")
     assert "WARNING" not in notes, notes
     assert harness.shell(version) == renewed, "an upgrade or a rollback has changed the certificates"
     assert "synod-renewal" not in harness.shell("kubectl -n synod get jobs,roles,rolebindings,serviceaccounts,configmaps")

@@ -14,12 +14,14 @@ from tempfile import TemporaryFile
 from typing import Any
 
 from rig.polling import Poller
+from rig.repository import manual
 
 CLUSTER = Path(__file__).resolve().with_name("cluster")
 NODES = "--selector app.kubernetes.io/name=synod"
 CHART_MANUAL = "deploy/chart/README.md"
 IMAGE, OLD_IMAGE = "registry.example.com/synod:0.7.0", "registry.example.com/synod:released"
 UPGRADE = "helm -n synod upgrade synod deploy/chart --reuse-values"
+BOOTSTRAP = "until kubectl -n synod exec synod-0 -- synod bootstrap; do sleep 5; done"
 ROLLOUT = "kubectl -n synod rollout status statefulset synod"
 ETCDCTL = "etcdctl --endpoints synod.synod.svc:2379"
 
@@ -35,18 +37,29 @@ done
 wait_for = Poller(timeout_seconds=300, interval_seconds=1)
 
 
+def install_with_deadline(value: str) -> str:
+    """The manual's installation, for a release without `synod bootstrap`. `value` is the name of its deadline."""
+    commands = manual(CHART_MANUAL, "--create-namespace").replace(f"{BOOTSTRAP}\n", "").replace(IMAGE, OLD_IMAGE)
+    return commands.replace("zones=node", f"{value}=$(date -u -d '+15 min' +%FT%TZ)")
+
+
 class Harness:
     def __init__(self, directory: Path, machines: int, cluster: int | None = None) -> None:
         """Commands run in `directory`, which has deploy/ and bin/synod. With `cluster`, they see only that one."""
         self.directory, self.machines, self.cluster = directory, machines, cluster
         self.has_tls = False
+        # Whether the writer presents the client certificate in the ConfigMap synod-ca.
+        self.has_client_certificate = False
         # The acknowledged writes of a writer that was replaced.
         self.earlier_writes: dict[str, int] = {}
 
     @property
     def etcdctl(self) -> str:
         """The command in the writer's pod."""
-        return "etcdctl --cacert /tls/ca.pem --endpoints https://synod.synod.svc:2379" if self.has_tls else ETCDCTL
+        if not self.has_tls:
+            return ETCDCTL
+        identity = " --cert /tls/client-root.pem --key /tls/client-root.key" if self.has_client_certificate else ""
+        return f"etcdctl --cacert /tls/ca.pem{identity} --endpoints https://synod.synod.svc:2379"
 
     def shell(self, commands: str, seconds: float = 600) -> str:
         """Runs commands until one fails, and returns their standard output. Kills any background processes that they leave."""

@@ -3,7 +3,18 @@
 import json
 import time
 
-from harness import CHART_MANUAL, CLUSTER, IMAGE, OLD_IMAGE, ROLLOUT, UPGRADE, Harness, Step, wait_for
+from harness import (
+    BOOTSTRAP,
+    CHART_MANUAL,
+    CLUSTER,
+    IMAGE,
+    ROLLOUT,
+    UPGRADE,
+    Harness,
+    Step,
+    install_with_deadline,
+    wait_for,
+)
 from rig.repository import manual, released_deploy
 
 SYNOD = "kubectl -n synod exec synod-0 -- /usr/bin/synod"
@@ -31,9 +42,9 @@ def create_certificate(harness: Harness) -> None:
 def install_with_tls(harness: Harness) -> None:
     harness.shell("kubectl create namespace synod")
     create_certificate(harness)
-    command = manual(CHART_MANUAL, "--create-namespace").partition("\nkubectl")[0]
-    harness.shell(f"{command} --set tls.secret=synod-tls,keyspaces.orders.port=2479,backup.schedule=@yearly; {ROLLOUT}")
-    harness.shell(f"{UPGRADE} --set bootstrapUntil=")
+    command = manual(CHART_MANUAL, "--create-namespace").partition(f"\n{BOOTSTRAP}")[0]
+    harness.shell(f"{command} --set tls.secret=synod-tls,keyspaces.orders.port=2479,backup.schedule=@yearly")
+    harness.shell(f"{BOOTSTRAP}; {ROLLOUT}; {UPGRADE}")
     harness.has_tls = True
     harness.start_writer()
     check_token_is_required(harness)
@@ -119,8 +130,7 @@ def install_0_3_0(harness: Harness) -> None:
     (harness.directory / "released").mkdir()
     chart = released_deploy(harness.directory / "released", COMMIT_0_3_0) / "chart"
     options = f"{chart} --set settings.listen.keyspaces=orders=0.0.0.0:2479"
-    commands = manual(CHART_MANUAL, "--create-namespace").replace("--set zones=node", "")
-    harness.shell(commands.replace("deploy/chart", options).replace(IMAGE, OLD_IMAGE))
+    harness.shell(install_with_deadline("bootstrapUntil").replace("deploy/chart", options))
     # The revision to roll back to, without the Job for certificates.
     harness.shell(UPGRADE.replace("deploy/chart", str(chart)))
     harness.start_writer()

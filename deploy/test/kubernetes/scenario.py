@@ -21,7 +21,19 @@ import certificates
 import continuous_backup
 import guide
 import production
-from harness import CHART_MANUAL, CLUSTER, IMAGE, NODES, OLD_IMAGE, ROLLOUT, UPGRADE, Harness, Step, wait_for
+from harness import (
+    CHART_MANUAL,
+    CLUSTER,
+    IMAGE,
+    NODES,
+    OLD_IMAGE,
+    ROLLOUT,
+    UPGRADE,
+    Harness,
+    Step,
+    install_with_deadline,
+    wait_for,
+)
 from rig.repository import ROOT, manual, released_deploy
 
 RESTORE_MANUAL = "docs/operating/restore.md"
@@ -43,8 +55,7 @@ def install(harness: Harness) -> None:
 def install_release(harness: Harness) -> None:
     (harness.directory / "released").mkdir()
     chart = released_deploy(harness.directory / "released") / "chart"
-    commands = manual(CHART_MANUAL, "--create-namespace").replace("bootstrapUntil", "founding").replace("--set zones=node", "")
-    harness.shell(commands.replace("deploy/chart", str(chart)).replace(IMAGE, OLD_IMAGE))
+    harness.shell(install_with_deadline("founding").replace("deploy/chart", str(chart)))
     harness.start_writer()
 
 
@@ -127,7 +138,7 @@ def restore(harness: Harness) -> None:
     harness.shell(manual(RESTORE_MANUAL, "restore.yesterday") + manual(RESTORE_REFERENCE, "restore/job.yaml"))
     keyspaces = harness.shell("kubectl -n synod exec synod-0 -- /usr/bin/synod keyspace list")
     assert "yesterday" in keyspaces and "copy" in keyspaces, keyspaces
-    harness.shell(manual(RESTORE_MANUAL, "cluster=restored") + f"{UPGRADE} --set bootstrapUntil=")
+    harness.shell(manual(RESTORE_MANUAL, "cluster=restored"))
     assert harness.shell("kubectl -n synod get cronjob synod-backup -o jsonpath={.spec.suspend}") == "false", "backups stay suspended"
     harness.pause_writer(False)
 
