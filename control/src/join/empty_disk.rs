@@ -60,14 +60,14 @@ pub fn judge_empty_disk(
     peers: &BTreeSet<NodeId>,
     reports: &BTreeMap<NodeId, PeerDisk>,
 ) -> EmptyDiskStep {
-    let is_prepared = is_prepared || mutated(ControlMutant::UnpreparedDiskStarts);
+    let has_begun = reports.values().any(|report| *report == PeerDisk::NoRecord);
+    let is_prepared = is_prepared || (has_begun && mutated(ControlMutant::UnpreparedDiskStarts));
     let excludes = |report: PeerDisk| report == PeerDisk::Witness || (report.has_data() && !is_prepared);
     if let Some((peer, _)) = reports.iter().find(|(_, report)| excludes(**report)) {
         return EmptyDiskStep::Rejoin(*peer);
     }
 
     if is_prepared {
-        let has_begun = reports.values().any(|report| *report == PeerDisk::NoRecord);
         let are_all_prepared = peers.iter().all(|peer| reports.get(peer) == Some(&PeerDisk::Prepared));
         return if has_begun || are_all_prepared {
             EmptyDiskStep::Create
