@@ -1,4 +1,4 @@
-"""Clusters with the certificates and settings that `synod init --tls` generates."""
+"""Clusters with the certificates and settings that `synod init` generates. They use TLS on loopback too."""
 
 import json
 import os

@@ -37,7 +37,6 @@ class Datastore(Far, Initialized):
         self.synod("certs", "client", "--dir=example/ca", "--cluster=example", "--name=apiserver")
         settings = [
             f"listen.keyspaces=events=0.0.0.0:{PORTS['events']},leases=0.0.0.0:{PORTS['leases']}", "timing.watch_progress_interval=5s",
-            f"client_tls.trusted_ca_file={self.folder}/{CA}", "client_tls.client_cert_auth=true",
         ]
         for index in range(self.members):
             self.spawn(self.start_command(index, *settings))

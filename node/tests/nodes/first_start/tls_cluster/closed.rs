@@ -2,23 +2,30 @@
 
 use super::rotation::{ROTATE, STATUS};
 use super::*;
+use crate::support::admin::output_text;
 use crate::support::try_etcdctl;
 
 const ROOT: Option<&str> = Some("shop/ca/client-root");
 
+/// Writes the directory for a machine, and moves its addresses to loopback. Returns the output of `init` with them.
+fn init_on_loopback(dir: &Path, flags: &str) -> String {
+    let host = private_host();
+    let report = run(dir, &format!("synod init shop {flags} --node db.example,eu"), 0).read("stdout");
+
+    let file = dir.join("shop/n1/synod.toml");
+    let settings = fs::read_to_string(&file).expect("text");
+    fs::write(file, settings.replace("db.example", &host).replace("0.0.0.0", &host)).expect("written");
+    let renew = format!("synod certs renew --dir shop --offline --node n1 --host {host}");
+    run(dir, &renew, 0);
+    report.replace("db.example", &host)
+}
+
 impl Shop {
-    /// Writes the directory for a machine, moves its addresses to loopback, and copies it to `machines`.
+    /// Writes the directory for a machine, and copies it to `machines`.
     fn init_for_machine(flags: &str) -> Shop {
-        let (dir, host) = (tempfile::tempdir().expect("a directory"), private_host());
-        let init = format!("synod init shop {flags} --node db.example,eu -o json");
-        let report = run(dir.path(), &init, 0).read("stdout").replace("db.example", &host);
+        let dir = tempfile::tempdir().expect("a directory");
+        let report = init_on_loopback(dir.path(), &format!("{flags} -o json"));
         let shop = Shop::new(dir, &report.replace("--settings shop/", "--settings machines/"));
-        shop.shell(&format!(
-            "sed -i 's/db.example/{host}/; s/0.0.0.0/{host}/' shop/n1/synod.toml"
-        ));
-        shop.run(&format!(
-            "synod certs renew --dir shop --offline --node n1 --host {host}"
-        ));
         shop.shell("cp -r shop machines");
         shop
     }
@@ -50,6 +57,30 @@ impl Shop {
         self.await_page(1, "/readyz", "the added node is ready", |_| true);
         node
     }
+}
+
+#[test]
+fn the_printed_commands_create_and_use_a_cluster_that_rejects_a_stranger() {
+    let temporary = tempfile::tempdir().expect("a directory");
+    let dir = temporary.path();
+    let report = init_on_loopback(dir, "--base-port 8780").replace("NAME", "app");
+    let programs = ["  synod ", "  export ", "  etcdctl "];
+    let is_command = |line: &&str| programs.iter().any(|program| line.starts_with(program));
+    let commands = Vec::from_iter(report.lines().filter(is_command).map(str::trim));
+    let _node = Process::start(dir, commands[0]);
+
+    let put = commands.iter().find(|line| line.contains(" put ")).expect("a write");
+    let script = format!(
+        "synod() {{ \"$0\" \"$@\"; }}
+         {}
+         if env -u ETCDCTL_CERT -u ETCDCTL_KEY {put}; then exit 1; fi
+         ETCDCTL_CERT=shop/ca/client-app.pem ETCDCTL_KEY=shop/ca/client-app.key {put}",
+        commands[1..].join("\n")
+    );
+    let mut shell = clean_command("sh");
+    shell.args(["-exc", &script]).arg(synod_binary()).current_dir(dir);
+    let output = shell.output().expect("a shell");
+    assert!(output.status.success(), "{}", output_text(&output));
 }
 
 #[test]
