@@ -241,7 +241,7 @@ fn a_new_node_gets_what_most_members_have_and_the_rest_is_reported() {
 fn a_new_node_requires_certificates_if_a_member_does_and_gets_the_newest_revocations() {
     let temporary = init();
     let dir = temporary.path();
-    let open = read(dir, "shop/n1/synod.toml").replace("[client_tls]", "[client_tls]\nclient_cert_auth = false");
+    let open = read(dir, "shop/n1/synod.toml").replace("[client_tls]\n", "[client_tls]\nclient_cert_auth = false\n");
     fs::write(dir.join("shop/n1/synod.toml"), open).expect("written");
     run(dir, "synod certs ca --dir other --cluster other", 0);
     for ca in ["other", "shop"] {
