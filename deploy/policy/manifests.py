@@ -1,6 +1,7 @@
 """The rendered kustomizations as objects."""
 
 import subprocess
+import time
 import tomllib
 from dataclasses import dataclass
 from pathlib import Path
@@ -38,7 +39,8 @@ def golden(topology, region):
 
 def restore_pod(index: int, image: str) -> dict:
     """The pod that restores a backup for the pod with this index, as in docs/reference/behaviour/restore.md."""
-    text = (DEPLOY / "restore" / "pod.yaml").read_text().replace("RESTORE_TIME", "2025-01-01T00:00:00Z")
+    now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+    text = (DEPLOY / "restore" / "pod.yaml").read_text().replace("RESTORE_TIME", now)
     return yaml.safe_load(text.replace("INDEX", str(index)).replace("IMAGE", image))
 
 

@@ -154,7 +154,8 @@ def large(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
         seconds, memory = measure(old.command("backup", "restore", "default", "--out", os.path.join(directory, "default.snap")))
     held = [require(seconds <= writing / 3, f"the restore to a file took {seconds:.0f} s, {seconds / writing:.2f} of that")]
     with Nodes(arguments, server, archives=False, members=arguments.members) as new:
-        seconds, more = measure(new.command("backup", "restore", "--all", "--keep-revisions", "--work-dir", arguments.dir))
+        restore = new.command("backup", "restore", "--all", "--keep-revisions", "--work-dir", arguments.dir)
+        seconds, more = measure(restore)
         print(f"{'':7}the restore into a cluster took {seconds:.0f} s, {seconds / writing:.2f} of that")
         restored = call(new.url(new.leader()), "maintenance/hashkv", {}, timeout=TIMEOUT_SECONDS)["hash"]
     held.append(require(max(memory, more) < 1024, f"they used {memory:.0f} MiB and {more:.0f} MiB of memory"))

@@ -115,6 +115,10 @@ async fn each_restore_of_one_backup_continues_above_the_earlier_ones() {
             assert!(!asked.status.success() && output_text(&asked).contains("--restore-time"));
             let future = try_restore(&new.members[0], &file, &["--restore-time=2200-01-01T00:00Z"]);
             assert!(!future.status.success() && output_text(&future).contains("in the future"));
+            let past = try_restore(&new.members[0], &file, &["--restore-time=2025-06-01T00:00Z"]);
+            assert!(!past.status.success() && output_text(&past).contains("over a day ago"));
+            let relative = try_restore(&new.members[0], &file, &["--restore-time=1s ago"]);
+            assert!(!relative.status.success() && output_text(&relative).contains("the same value"));
             vec![time.as_str()]
         } else {
             Vec::new()

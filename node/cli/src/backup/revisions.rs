@@ -6,7 +6,6 @@ use backup::RestoreSteps;
 use storage::machine::{KeyspaceTombstone, RecoveryCommand};
 
 use super::final_upload::last_archived_revision;
-use super::lineage::list_kept;
 use super::live::LiveCluster;
 use crate::keyspace_client::AdminTarget;
 use crate::restore::{clock_revision, protect_revisions, resume_or_choose_bump, served_revision};
@@ -77,7 +76,8 @@ impl RestorePoint<'_> {
     fn newest_elsewhere(&self, is_selected: impl Fn(&History) -> bool) -> Result<i64> {
         let (reader, id) = (self.reader, self.history.id());
         let (mut newest, mut unarchived_recoveries) = (0, 0);
-        for other in list_kept(reader, self.live.running())? {
+        // Clients may have seen the revisions of an abandoned side, too.
+        for other in reader.histories()? {
             if other.id().keyspace != id.keyspace || other.id() == id || !is_selected(&other) {
                 continue;
             }

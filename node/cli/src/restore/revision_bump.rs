@@ -1,8 +1,8 @@
 //! Chooses the revision at which a restored store continues.
 //!
 //! A backup does not know which revisions its store, or an earlier restore of it, has served since. The only number
-//! that orders all of them is the time. So a restored store continues at the Unix time in microseconds, which no store
-//! overtakes by its writes, and which stays exact in the floating-point numbers of JSON clients.
+//! that orders all of them is the time. So a restored store continues at a revision that grows by 100,000 per second,
+//! which is more than a store writes on average. It has at most 14 digits until 2056, as Lua clients print no more.
 
 use anyhow::{Result, bail};
 use archive::Timestamp;
@@ -15,6 +15,11 @@ use crate::keyspace_client::AdminTarget;
 
 /// Covers the writes that follow the last known revision of a store that is ahead of the clock.
 const UNSEEN_WRITES: u64 = RecoveryCommand::REVISION_JUMP as u64;
+
+/// The Unix time at which the revision of a restored store would be 0: the start of 2025. Neither this nor the rate may
+/// change so that a later restore gets a lower revision.
+const CLOCK_START_SECONDS: u64 = 1_735_689_600;
+const MICROSECONDS_PER_REVISION: u128 = 10;
 
 /// The options for the revision of a restored store.
 #[derive(Debug, Args)]
@@ -80,15 +85,15 @@ pub(crate) fn choose_bump(revision: i64, recent: Option<i64>, time: Timestamp) -
 
 /// Returns the revision at which a store continues if it is restored at `time`.
 pub(crate) fn clock_revision(time: Timestamp) -> i64 {
-    let since_epoch = time.since(Timestamp::from_unix_seconds(0));
-    i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX)
+    let elapsed = time.since(Timestamp::from_unix_seconds(CLOCK_START_SECONDS));
+    i64::try_from(elapsed.as_micros() / MICROSECONDS_PER_REVISION).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const NOW: i64 = 1_800_000_000_000_000;
+    const NOW: i64 = 6_431_040_000_000;
 
     fn restored(revision: i64, recent: Option<i64>, seconds_later: u64) -> Option<i64> {
         let time = Timestamp::from_unix_seconds(1_800_000_000 + seconds_later);
@@ -99,8 +104,14 @@ mod tests {
     fn a_later_restore_continues_higher_whichever_backup_it_uses() {
         assert_eq!(restored(7, None, 0), Some(NOW));
         for revision in [7, NOW + 500] {
-            assert_eq!(restored(revision, None, 1), Some(NOW + 1_000_000));
+            assert_eq!(restored(revision, None, 1), Some(NOW + 100_000));
         }
+    }
+
+    #[test]
+    fn a_revision_has_at_most_14_digits_for_decades() {
+        let start_of_2056 = Timestamp::from_unix_seconds(2_713_910_400);
+        assert!(clock_revision(start_of_2056) < 10_i64.pow(14));
     }
 
     #[test]

@@ -12,6 +12,8 @@ use crate::restore::choose_bump;
 
 /// How far the clocks of two machines may differ.
 const MAX_CLOCK_SKEW: Duration = Duration::from_mins(10);
+/// How long the restore of all nodes may take. An older time is probably that of the backup or of an earlier restore.
+const MAX_RESTORE_DURATION: Duration = Duration::from_hours(24);
 
 /// Parses `--restore-time`. A relative time would differ between the nodes.
 pub(super) fn parse_restore_time(text: &str) -> Result<Timestamp> {
@@ -45,8 +47,8 @@ impl NodeRestore<'_> {
             && let Some(outside) = self.members.iter().find(|member| !allows(&regions, &member.region))
         {
             bail!(
-                "the saved keyspace was placed on {}, but the keyspace default is on all nodes, and {} is in {}. Restore \
-                 it into another keyspace with --keyspace, or allow that with --all-nodes",
+                "the saved keyspace was placed on {}, but the keyspace default is on all nodes, and {} is in {}. \
+                 Restore it into another keyspace with --keyspace, or allow that with --all-nodes",
                 describe_regions(&regions),
                 outside.name,
                 outside.region
@@ -63,6 +65,10 @@ impl NodeRestore<'_> {
         let now = Timestamp::now();
         match self.time {
             Some(time) if time.since(now) > MAX_CLOCK_SKEW => bail!("--restore-time {time} is in the future"),
+            Some(time) if now.since(time) > MAX_RESTORE_DURATION => bail!(
+                "--restore-time {time} is over a day ago, so the revision could be one that clients have seen. Restore \
+                 all nodes with the present time: --restore-time {now}"
+            ),
             Some(time) => Ok(time),
             None if self.members.len() == 1 => Ok(now),
             None => bail!(

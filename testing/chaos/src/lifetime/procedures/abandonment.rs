@@ -57,6 +57,13 @@ impl Lifetime {
         self.log(&format!("  {directory} is moved out of the archive"));
         fs::rename(archive.join(&directory), self.deployment.directory.join(&directory))
             .context("cannot move the abandoned history")?;
+        // The sides of an earlier recovery still need a choice.
+        let histories = fs::read_dir(&archive).context("cannot list the archive")?.flatten();
+        let histories = histories.filter(|entry| entry.file_name().to_string_lossy().starts_with(CLUSTER));
+        let offline = match histories.count() {
+            1 => offline,
+            _ => format!("{offline} --cluster {original}"),
+        };
         self.await_check(async |this| this.check_newest_write("default", &offline, &original).await)
             .await?;
 
