@@ -75,7 +75,7 @@ def lose_all_replicas(loss: Round) -> float:
     seconds = loss.run()
     sites.synod("keyspace", "delete", "local", "--accept-risk=lost-writes")
     sites.synod("keyspace", "purge", "local")
-    sites.synod("snapshot", "restore", str(loss.export_dir / "local.snap"), "--keyspace=local", *options)
+    sites.synod("snapshot", "restore", str(loss.export_dir / "local.snap"), "--keyspace=local", "--no-auth", *options)
     require(client.read(0).keys() >= client.acknowledged.keys(), "the exported snapshot lacks an acknowledged write")
     sites.synod("keyspace", "delete", "local")
     return seconds

@@ -16,11 +16,11 @@ use serde_json::json;
 use status::MigrationStatus;
 use storage::machine::{CopyProgress, CopyTotals, Mirror, MirrorPage, MirrorRejection, MirrorStep};
 
-use super::Migration;
 use super::checks::CheckResults;
 use super::error::EtcdError;
 use super::preparation::AuthImportSteps;
 use super::replicator::{CHECK_INTERVAL, Replicator};
+use super::{Migration, TargetKeyspace};
 
 /// The amount by which the revision is raised. The same amount is recommended for restoring an old backup.
 const REVISION_BUMP: i64 = 1_000_000_000;
@@ -35,6 +35,7 @@ impl Migration<'_> {
     /// Runs `--switch` when the old etcd is unreachable at all given addresses. `error` describes those failures.
     pub(super) fn open_without_etcd(
         &self,
+        target: &impl TargetKeyspace,
         copied: &CopyProgress,
         mirror: &Mirror,
         error: &EtcdError,
@@ -57,6 +58,8 @@ impl Migration<'_> {
             None => AuthData::default(),
         };
         let accounts = AuthImportSteps::new(accounts, self.max_request_bytes)?;
+        let login = target.check_login(accounts.inventory.auth_enabled);
+        login.map_err(|error| CopyError::Fatal(format!("{error:#}")))?;
         let mut findings = CheckResults::default();
         self.check_address(true, &mut findings);
         findings.report(self.reporter)?;

@@ -136,7 +136,7 @@ impl<'a> Migration<'a> {
                     return Err(CopyError::Fatal(format!("{}.\n{FORCE_HINT}", error.with_advice())).into());
                 }
                 return self
-                    .open_without_etcd(copy_state, mirror, &error)
+                    .open_without_etcd(target, copy_state, mirror, &error)
                     .map_err(|error| self.explain(error).into());
             }
             (Err(error), _) => return Err(CopyError::fatal(error).into()),

@@ -45,9 +45,9 @@ pub struct KeyspaceStatus {
     /// The keyspace's size limit in bytes, if any.
     #[serde(default)]
     pub size_limit: Option<u64>,
-    /// Whether authentication is enabled; older builds omit it.
+    /// Whether authentication is enabled; `None` if no replica is open, or if an older build reports.
     #[serde(default)]
-    pub auth_enabled: bool,
+    pub auth_enabled: Option<bool>,
     /// Whether the keyspace requires its own client CA.
     #[serde(default)]
     pub own_client_ca: bool,

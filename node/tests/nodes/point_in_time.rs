@@ -253,6 +253,35 @@ async fn a_lost_cluster_is_restored_from_its_archive_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_early_point_gets_the_later_protection_and_a_new_revision_in_another_cluster() {
+    let archive = tempfile::tempdir().expect("a directory");
+    let mut old = Node::start(archive.path()).await;
+    old.create_orders().await;
+    etcdctl(old.orders, "put order/1 open");
+    etcdctl(old.orders, "put order/1 paid");
+    etcdctl(old.orders, "user add root:secret");
+    etcdctl(old.orders, "auth enable");
+    etcdctl(old.orders, "--user root:secret put order/2 open");
+    old.run("keyspace client-ca orders --own-ca").await;
+    // A node uploads its last entries while it stops.
+    old.cluster.members[0].stop();
+
+    let new = Node::start(archive.path()).await;
+    std::fs::write(new.cluster.directory.path().join("password"), "new").expect("written");
+    let restore = "backup restore orders --revision 2 --keyspace";
+    new.assert_refused(&format!("{restore} before"), "orders requires a login")
+        .await;
+    new.run(&format!("{restore} orders --no-auth")).await;
+    assert_eq!(new.json("keyspace list").await[1]["own_client_ca"], true);
+
+    let flags = "--root-password-file password --shared-ca";
+    let restored = new.json(&format!("{restore} before {flags}")).await;
+    assert!(restored["compacted"].as_i64() > Some(4), "{restored}");
+    assert_eq!(etcdctl(new.before, "--user root:new get order/1"), "order/1\nopen");
+    try_etcdctl(new.before, "get order/1").expect_err("authentication is enabled");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn snapshots_are_saved_to_and_restored_from_urls() {
     let archive = tempfile::tempdir().expect("a directory");
     let node = Node::start(archive.path()).await;

@@ -202,7 +202,8 @@ impl Cluster {
         }
         for (name, node) in std::iter::once(KEYSPACE).chain(TENANTS).zip(self.plan.nodes()) {
             let create = ["keyspace", "create", name, "--home", RoundPlan::region(node)];
-            let how = ["--system", "majority", "--accept-risk", "one-zone"];
+            // An older node does not report whether `default` requires a login.
+            let how = ["--system", "majority", "--accept-risk", "one-zone", "--no-auth"];
             let mut arguments: Vec<String> = create.into_iter().chain(how).map(str::to_owned).collect();
             if name == KEYSPACE && self.plan.starts_placed() {
                 arguments.extend(["--regions".to_owned(), REGIONS[..2].join(",")]);

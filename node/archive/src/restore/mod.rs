@@ -94,6 +94,10 @@ pub struct ArchivedSettings {
     pub placement: Option<Arc<AdoptedPlacement>>,
     /// The write limit and the read mode; for `default`, also the catalogue of all other keyspaces.
     pub keyspaces: Arc<Keyspaces>,
+    /// Whether clients had to log in.
+    pub auth_enabled: bool,
+    /// Whether the keyspace required its own client CA.
+    pub own_client_ca: bool,
 }
 
 /// A state at its target.
@@ -322,6 +326,8 @@ impl ReplayedState {
             goal: machine.reader().goal(),
             placement: machine.reader().placement(),
             keyspaces,
+            auth_enabled: machine.reader().auth().enabled,
+            own_client_ca: machine.reader().policy().client_ca.is_required(),
         }
     }
 }

@@ -27,6 +27,11 @@ pub(super) fn read(reader: &ArchiveReader, default: &History) -> Result<Arc<Keys
     Ok(reader.latest_settings(default, dir.path())?.keyspaces)
 }
 
+/// Returns the last catalogue of the cluster of `id`, if it is at this URL and cheap to read.
+pub(super) fn read_last(reader: &ArchiveReader, id: &HistoryId) -> Result<Arc<Keyspaces>> {
+    read(reader, &find_default(reader, id)?)
+}
+
 /// Like [`LiveCluster::successor`], according to the catalogue that the cluster of `id` has archived at `url`.
 pub(super) fn find_successor(keyspaces: &Keyspaces, url: &BucketUrl, id: &HistoryId) -> Option<String> {
     let current = ExpectedHistory::from_catalogue(keyspaces.catalogue.get(&id.keyspace)?, id, url);
@@ -42,8 +47,7 @@ pub(super) fn warn_if_superseded(live: &LiveCluster<'_>, reader: &ArchiveReader,
     if name == DEFAULT || (live.owns(id) && live.served().is_ok()) || live.status(id).is_some() {
         return;
     }
-    let keyspaces = find_default(reader, id).and_then(|default| read(reader, &default));
-    match keyspaces.map(|keyspaces| find_successor(&keyspaces, reader.bucket().url(), id)) {
+    match read_last(reader, id).map(|keyspaces| find_successor(&keyspaces, reader.bucket().url(), id)) {
         Ok(None) => {}
         Ok(Some(successor)) => eprintln!("warning: this archive lacks the newest changes, because {name} {successor}"),
         Err(reason) => eprintln!(

@@ -15,6 +15,7 @@ use super::omissions::Omissions;
 use super::origin;
 use super::placement::{DestinationState, resolve_unplaced};
 use super::point::target_at_end;
+use super::protection::ProtectionReader;
 use super::restore::{RestoreArgs, rebuild, rebuild_allowing_idle, restored_json};
 use super::revisions::RestorePoint;
 use crate::keyspace::PlacementChoice;
@@ -66,11 +67,23 @@ pub(super) fn restore(args: &RestoreArgs, live: &LiveCluster<'_>, reader: &Archi
     }
     // Every file is rebuilt and checked before anything changes.
     let rebuilt = rebuild_all(args, live, reader, &histories, dir.path(), &mut omissions)?;
+    let earlier = histories.first().filter(|_| args.target() != Target::Latest);
+    let catalogue = earlier.and_then(|history| super::catalogue::read_last(reader, history.id()).ok());
+    let ends = ProtectionReader {
+        live,
+        reader,
+        target: args.target(),
+        work_dir: dir.path(),
+        catalogue: catalogue.as_deref(),
+    };
     let mut checked = Vec::new();
     // `default` is checked first, because it tells whether this is the wrong cluster.
     for mut one in rebuilt.into_iter().rev() {
         let name = &one.name;
-        let placement = match one.placement.take() {
+        let last = ends.read(&one.history, &one.restored.settings);
+        // At the end of the archive, the catalogue is ahead of the keyspace's own log.
+        let later = last.placement.filter(|_| earlier.is_some());
+        let placement = match later.or(one.placement.take()) {
             None => resolve_unplaced(&args.admin, name, PlacementChoice::default()),
             archived => args.placement.resolve(&args.admin, name, archived),
         };
@@ -83,7 +96,10 @@ pub(super) fn restore(args: &RestoreArgs, live: &LiveCluster<'_>, reader: &Archi
         let state = args.placement.check_keyspace(&args.admin, name, Some(&steps))?;
         let policy = match state {
             DestinationState::Restored { .. } => None,
-            _ => Some(RestorePolicy::plan(&args.admin, name, &steps, &access).with_context(|| skip_advice(name))?),
+            _ => {
+                let policy = RestorePolicy::plan(&args.admin, name, &steps, &access, last.original);
+                Some(policy.with_context(|| skip_advice(name))?)
+            }
         };
         checked.push((one, state, steps, placement, policy));
     }

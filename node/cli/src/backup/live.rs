@@ -60,6 +60,12 @@ impl<'n> LiveCluster<'n> {
         self.keyspaces.iter().flatten().any(|keyspace| keyspace.id == Some(id))
     }
 
+    /// Returns whether a replica of the keyspace with the log `id` is open.
+    pub(super) fn serves_log(&self, id: u64) -> bool {
+        let mut all = self.keyspaces.iter().flatten();
+        all.any(|keyspace| keyspace.id == Some(id) && keyspace.unserved.is_none())
+    }
+
     /// Returns what the cluster remembers of deleted keyspaces with this name. Without a working cluster, which a
     /// restore to a file does not need, the tombstone is empty.
     pub(super) fn tombstone(&self, name: &str) -> KeyspaceTombstone {

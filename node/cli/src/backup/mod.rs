@@ -17,6 +17,7 @@ mod origin;
 mod placement;
 mod point;
 mod progress;
+mod protection;
 mod restore;
 mod revisions;
 mod rollback;

@@ -19,6 +19,7 @@ use super::origin;
 use super::placement::{DestinationState, RestorePlacement, not_empty};
 use super::point::PointArgs;
 use super::progress::ProgressDisplay;
+use super::protection::ProtectionReader;
 use super::revisions::RestorePoint;
 use super::source::SourceArgs;
 use crate::backup_summary::{format_state, summary_json};
@@ -42,7 +43,8 @@ its regions and its backup choice, unless options state others; with --all, thos
 were placed.
 
 The keyspace continues above all revisions that clients have seen, without its history. A purged keyspace that is \
-restored under its own name gets its last placement. If a restore is interrupted, repeat it.
+restored under its own name gets its last placement. If the keyspace has gained a login, a client CA or regions since \
+that point, the copy gets them too, or the command names the flags that decide. If a restore is interrupted, repeat it.
 
 With --all and -o json, each step is one line of JSON.
 
@@ -255,6 +257,18 @@ impl RestoreArgs {
             live.placement(id),
         );
         let is_known = tombstone.ids.contains(&id.id) || live.has_log(id.id);
+        let needs_catalogue = !is_known && id.keyspace != DEFAULT;
+        let catalogue = needs_catalogue.then(|| super::catalogue::read_last(reader, id));
+        let catalogue = catalogue.and_then(Result::ok);
+        let ends = ProtectionReader {
+            live,
+            reader,
+            target: self.target(),
+            work_dir: dir.path(),
+            catalogue: catalogue.as_deref(),
+        };
+        let last = ends.read(history, &restored.settings);
+        let archived = last.placement.or(archived);
         let inherited = if is_known {
             present.or(archived)
         } else {
@@ -272,7 +286,7 @@ impl RestoreArgs {
         let mut steps = read_steps(&self.admin, name, &file, bump, &access)?;
         point.set_bump(&self.admin, name, &tombstone, bump, &mut steps)?;
         check_space(&self.admin, name, &steps, placement.regions())?;
-        let policy = RestorePolicy::plan(&self.admin, name, &steps, &access)?;
+        let policy = RestorePolicy::plan(&self.admin, name, &steps, &access, last.original)?;
         let state = self.placement.check_keyspace(&self.admin, name, Some(&steps))?;
         if state == (DestinationState::Restored { is_written: true }) {
             return Err(not_empty(name).context("this restore was completed earlier, and clients have written since"));

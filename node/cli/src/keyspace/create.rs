@@ -18,7 +18,7 @@ use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
 
 use super::goal::{GoalOptions, GoalRequest};
-use super::logins::{LOGIN_FLAGS, NewKeyspace};
+use super::logins::{LOGIN_FLAGS, LostLoginError, NewKeyspace};
 use super::placement::{PlacementChoice, PlacementOptions, backup_warning};
 use super::protection::{Protection, ProtectionOptions, describe_closed};
 use super::{reads, regions};
@@ -274,7 +274,7 @@ impl<'a> KeyspaceSpec<'a> {
         Ok(())
     }
 
-    /// Returns whether a keyspace that is open from the start lacks the login of `default`. Fails unless that is allowed.
+    /// Returns whether a keyspace that starts open lacks the login of `default`. Fails unless that is allowed.
     fn drops_login(&self, admin: &AdminTarget) -> Result<bool> {
         let new = NewKeyspace {
             name: self.name,
@@ -286,7 +286,8 @@ impl<'a> KeyspaceSpec<'a> {
             Err(error) if !self.no_auth => {
                 bail!("{error}. {LOGIN_FLAGS}; --own-ca admits only the clients of its own CA")
             }
-            checked => Ok(checked.is_err()),
+            // A node that reports no authentication would reject the waiver as an unknown field.
+            checked => Ok(matches!(checked, Err(LostLoginError::Required { .. }))),
         }
     }
 

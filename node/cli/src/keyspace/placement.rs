@@ -127,8 +127,8 @@ impl PlacementChoice {
 
     /// Checks that data can be restored or migrated into the keyspace `name` through the given endpoints.
     ///
-    /// An etcd, or a backup in its format, has no placement. So once a cluster restricts any keyspace, a new one needs a
-    /// stated or inherited choice, because a forgotten option would copy the data to all regions.
+    /// An etcd, or a backup in its format, has no placement. So once a cluster restricts any keyspace, a new one needs
+    /// a stated or inherited choice, because a forgotten option would copy the data to all regions.
     pub(crate) fn check_restore_target(&self, name: &str, nodes: &KeyspaceClient<'_>) -> Result<()> {
         if name == DEFAULT {
             if self.to_request().is_some() {
@@ -156,7 +156,6 @@ impl PlacementChoice {
     }
 }
 
-/// Returns the text by which the status of a keyspace names `backup`.
 /// Returns a backup choice as the status shows it.
 pub(crate) fn backup_text(backup: &PlacementBackup) -> &str {
     match backup {

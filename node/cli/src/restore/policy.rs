@@ -12,7 +12,7 @@ use client::admin::calls;
 use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
 
-use crate::keyspace::{LOGIN_FLAGS, NewKeyspace, hash_password};
+use crate::keyspace::{LOGIN_FLAGS, NewKeyspace, Original, hash_password};
 use crate::keyspace_client::AdminTarget;
 
 /// The options that decide which clients a restored keyspace accepts.
@@ -59,30 +59,32 @@ pub(crate) struct RestorePolicy {
 
 impl RestorePolicy {
     /// Plans the restrictions of the destination `name`. Fails if it could be more open than its source.
+    /// `last` is what an archive or a tombstone tells of that source after the backup.
     pub(crate) fn plan(
         admin: &AdminTarget,
         name: &str,
         steps: &RestoreSteps,
         access: &Access,
+        last: Option<Original>,
     ) -> Result<RestorePolicy> {
         let (all, saved) = (
             admin.nodes().client().send(&calls::list_keyspaces())?,
             steps.omitted.policy,
         );
         // The backup may be older than the restrictions of its keyspace.
-        let source = all
-            .iter()
-            .find(|known| known.id == Some(steps.file_summary().cluster_id));
+        let log = steps.file_summary().cluster_id;
+        let listed = all.iter().find(|known| known.id == Some(log));
+        let source = listed.map(Original::of).into_iter().chain(last).reduce(Original::merge);
         let own_client_ca = match access.own_ca {
             Some(own) => own,
-            None => inherit_own_ca(name, steps, source, &all)?,
+            None => inherit_own_ca(name, steps, source.as_ref(), &all)?,
         };
         ensure!(!own_client_ca || name != DEFAULT, BackupFileError::OwnClientCa);
         let new = NewKeyspace {
             name,
             requires_login: steps.inventory.auth_enabled,
             has_own_ca: own_client_ca,
-            source,
+            source: source.as_ref(),
         };
         if !access.no_auth
             && let Err(error) = new.check_login(&all)
@@ -93,7 +95,7 @@ impl RestorePolicy {
             .iter()
             .find(|known| known.name == name)
             .and_then(|known| known.size_limit);
-        let size_limit = source
+        let size_limit = listed
             .and_then(|known| NonZeroU64::new(known.size_limit?))
             .or(saved.size_limit);
         if present
@@ -144,24 +146,16 @@ impl RestorePolicy {
 }
 
 /// Returns whether the saved keyspace requires its own client CA. Fails if neither the backup nor the cluster can tell.
-fn inherit_own_ca(
-    name: &str,
-    steps: &RestoreSteps,
-    source: Option<&KeyspaceStatus>,
-    all: &[KeyspaceStatus],
-) -> Result<bool> {
+fn inherit_own_ca(name: &str, steps: &RestoreSteps, source: Option<&Original>, all: &[KeyspaceStatus]) -> Result<bool> {
     let is_destination_protected = all.iter().any(|known| known.name == name && known.own_client_ca);
-    if steps.omitted.policy.client_ca.is_required() || source.is_some_and(|known| known.own_client_ca) {
+    if steps.omitted.policy.client_ca.is_required() || source.is_some_and(|known| known.has_own_ca == Some(true)) {
         return Ok(true);
     }
     let is_from_etcd = steps.file_summary().cluster_id == 0;
     let doubt = match source {
         _ if is_destination_protected => return Ok(false),
-        Some(known) if known.unserved.is_some() => {
-            format!(
-                "{} is not served, so it may have required its own client CA since the backup",
-                known.name
-            )
+        Some(known) if known.has_own_ca.is_none() => {
+            format!("{} may have required its own client CA since the backup", known.name)
         }
         None if is_from_etcd && all.iter().any(|known| known.own_client_ca) => {
             "some keyspaces require their own client CA, and a backup in etcd's format does not record that".to_owned()

@@ -28,8 +28,8 @@ pub(crate) fn served_revision(tombstone: &KeyspaceTombstone, log: u64, revision:
     tombstone.revision
 }
 
-/// Returns the bump for a backup with `revision`, if the name has served revisions up to `served`. A `requested` bump of 0
-/// is the decision to keep the revisions.
+/// Returns the bump for a backup with `revision`, if the name has served revisions up to `served`. A `requested` bump
+/// of 0 is the decision to keep the revisions.
 pub(crate) fn protect_revisions(name: &str, served: i64, revision: i64, requested: u64) -> u64 {
     let needed = needed_bump(served, revision, requested);
     if needed == requested {

@@ -45,7 +45,8 @@ pub(crate) fn read_steps(
     Ok(steps)
 }
 
-/// Checks that the keyspace `name` has space for the steps. `regions` are those of a new keyspace, or empty for all nodes.
+/// Checks that the keyspace `name` has space for the steps. `regions` are those of a new keyspace, or empty for all
+/// nodes.
 pub(crate) fn check_space(admin: &AdminTarget, name: &str, steps: &RestoreSteps, regions: &[String]) -> Result<()> {
     let sender = ImportStepSender::new(name, &admin.client())?;
     // The keyspace may not exist yet, or an earlier run may have copied part of the file.

@@ -12,7 +12,7 @@ use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
 use storage::machine::{PlacementBackup, PlacementRule};
 
-use crate::keyspace::{KeyspaceSpec, PlacementChoice, PlacementOptions};
+use crate::keyspace::{KeyspaceSpec, Original, PlacementChoice, PlacementOptions};
 use crate::keyspace_client::AdminTarget;
 use crate::restore::{
     Access, RestorePolicy, check_space, current_placement, fetch_tombstone, inherit_placement, placement_of,
@@ -76,7 +76,13 @@ impl RestoreTarget {
         };
         check_space(&self.admin, name, &steps, placement.regions())?;
 
-        let policy = RestorePolicy::plan(&self.admin, name, &steps, access)?;
+        // A tombstone records no login, so a cluster that uses logins must ask. The nodes keep the CA of a name.
+        let last = (is_own && all.iter().any(|known| known.auth_enabled == Some(true))).then(|| Original {
+            name: format!("the original of {name}"),
+            requires_login: None,
+            has_own_ca: Some(false),
+        });
+        let policy = RestorePolicy::plan(&self.admin, name, &steps, access, last)?;
         let wanted = KeyspaceSpec {
             placement,
             ..KeyspaceSpec::restore_target(name, self.home.as_deref(), self.system.as_deref(), &self.accept)
@@ -93,13 +99,14 @@ impl RestoreTarget {
         Ok(steps.into_summary())
     }
 
-    /// Returns the placement in a file. A file may come from any cluster, so the nodes never archive to a URL in it.
+    /// Returns the placement in a file. A file may come from any cluster, so it never decides where the nodes archive.
     fn saved_placement(&self, rule: Option<&PlacementRule>, is_new: bool) -> Result<Option<PlacementChoice>> {
         let Some(mut saved) = rule.and_then(placement_of) else {
             return Ok(None);
         };
-        let own_url = saved.backup.take_if(|backup| matches!(backup, PlacementBackup::Url(_)));
-        if own_url.is_some() && is_new && self.placement.choice().backup.is_none() {
+        let destination = saved.backup.take_if(|backup| *backup != PlacementBackup::None);
+        let had_own_url = matches!(destination, Some(PlacementBackup::Url(_)));
+        if had_own_url && is_new && self.placement.choice().backup.is_none() {
             let live = ClusterStatus::fetch(&self.admin.nodes().admin)?;
             if live.most_current().backup.is_some() {
                 bail!(

@@ -106,6 +106,11 @@ async fn a_backup_from_before_its_keyspace_was_protected_needs_a_decision() {
     )
     .await;
     assert_requires_login(&cluster, "copy").await;
+
+    run_all(&cluster, &["keyspace purge orders"]).await;
+    let again = "snapshot restore open.snap --keyspace orders";
+    refused(&cluster, again, "it is unknown whether").await;
+    run_all(&cluster, &[&format!("{again} --no-auth")]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

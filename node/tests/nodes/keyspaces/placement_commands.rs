@@ -129,15 +129,11 @@ async fn commands_at_a_node_outside_the_regions_work_or_name_the_next_step() {
     .await;
 
     let restore = "snapshot restore orders.snap --keyspace copy --accept-risk one-node-stops";
-    refused(&cluster, restore, "or --all-nodes").await;
-    refused(
-        &cluster,
-        &format!("{restore} --regions eu {outside}"),
-        "may only pass through",
-    )
-    .await;
+    refused(&cluster, &format!("{restore} {outside}"), "may only pass through").await;
+    run(&cluster, "snapshot convert orders.snap orders.db --to etcd").await;
+    refused(&cluster, "snapshot restore orders.db --keyspace copy", "or --all-nodes").await;
     assert!(!run(&cluster, "keyspace list").await.contains("copy"));
-    run(&cluster, &format!("{restore} --regions eu {outside_first}")).await;
+    run(&cluster, &format!("{restore} {outside_first}")).await;
     assert_eq!(keyspace_status(&cluster, "copy").await.members, ["n1", "n2"]);
     assert_eq!(count_keys(&cluster, 1, "copy").await, 1);
 }
@@ -191,11 +187,7 @@ async fn a_restore_names_the_saved_settings_that_the_keyspace_lacks() {
     let restore = words("snapshot restore orders.snap --keyspace copy --home eu --all-nodes");
     let output = synod(&cluster, &restore).await;
     let text = String::from_utf8_lossy(&output.stderr);
-    for command in [
-        "place copy --regions eu",
-        "limit copy --writes 500",
-        "reads copy --local-reads",
-    ] {
+    for command in ["limit copy --writes 500", "reads copy --local-reads"] {
         assert!(output.status.success() && text.contains(command), "{text}");
     }
 }

@@ -352,7 +352,8 @@ async fn an_administrator_saves_all_keyspaces_and_restores_backups_of_every_orig
     assert_eq!(keys.last().map(|kv| &kv.key[..]), Some(&b"lasting"[..]));
 
     // A restored lease expires, which deletes its key.
-    assert_eq!(restore("brief.snap", "brief").await["keys"], brief["keys"]);
+    let open = run("snapshot restore brief.snap --keyspace brief --accept-risk one-disk --no-auth").await;
+    assert_eq!(open["keys"], brief["keys"]);
     retry_until_ok(&cluster, async || match content(member, "brief", 0).await?.len() {
         1 => Ok(()),
         keys => Err(Status::unknown(format!("{keys} keys"))),

@@ -42,9 +42,12 @@ impl Node {
         assert!(text.contains(&moved) && text.contains(&format!(" at {own}")), "{text}");
         let text = self.warnings(&restore("earlier")).await;
         assert!(text.contains(&moved), "{text}");
-        let into_new = format!("backup restore orders --keyspace orders --url {url} {ACCEPT}");
-        let text = Node::start(true).await.warnings(&into_new).await;
+        let into_new = format!("backup restore orders --keyspace orders --url {url} --backup none {ACCEPT}");
+        let new = Node::start(true).await;
+        let text = new.warnings(&into_new).await;
         assert!(text.contains(&moved), "{text}");
+        // This archive ends before the placement, which only the catalogue has.
+        assert_eq!(new.placement("orders").await[0], serde_json::json!(["region-1"]));
         fs::remove_dir_all(directories(&self.archives.path().join("own"), "orders").remove(0)).expect("removed");
         self.assert_fails(&list, "orders HAS NOTHING TO RESTORE").await;
 

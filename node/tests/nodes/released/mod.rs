@@ -210,7 +210,14 @@ async fn assert_archive_restores(release: &str) {
         .await;
         run_ok(
             &cluster,
-            &["snapshot", "restore", "latest.snap", "--settings", &settings],
+            &[
+                "snapshot",
+                "restore",
+                "latest.snap",
+                "--settings",
+                &settings,
+                "--all-nodes",
+            ],
         )
         .await;
         cluster.members[0].start(false);
@@ -341,6 +348,7 @@ async fn a_backup_of_a_release_is_restored() {
         &file,
         "--settings",
         &settings,
+        "--keep-revisions",
         "-o",
         "json",
     ]));

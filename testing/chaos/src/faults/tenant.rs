@@ -147,7 +147,16 @@ impl Tenant {
         // This also checks that a partly restored keyspace serves no reads.
         while self.read().await.is_none() && !self.context.history.has_violation() {
             let home = *self.random.pick(&REGIONS);
-            let restore = ["snapshot", "restore", &file, "--keyspace", name, "--home", home];
+            let restore = [
+                "snapshot",
+                "restore",
+                &file,
+                "--keyspace",
+                name,
+                "--home",
+                home,
+                "--no-auth",
+            ];
             let mut restore = [&restore[..], &["--system", "majority", "--accept-risk", "one-zone"]].concat();
             restore.extend(cluster.plan.placement_flag());
             if self.command("a keyspace restored", &restore).await {

@@ -19,7 +19,7 @@ impl KeyspaceContext<'_> {
         let (spec, wanted) = (&resource.spec, resource.spec.placement().unwrap_or_default());
         if spec.secret.is_none() && !spec.no_auth && self.find("default").is_some_and(|listed| listed.auth_enabled) {
             return Err(StatusNote::needs_decision(
-                "default requires a login, but this keyspace would not: set secret, or allow that with noAuth".to_owned(),
+                "default requires a login, but this keyspace would not: set secret, or allow that with noAuth",
             ));
         }
         self.check_backup_url(resource, &wanted)?;

@@ -24,7 +24,7 @@ impl KeyspaceAdmin {
             name: DEFAULT.to_owned(),
             epoch: newest.map_or(0, |newest| newest.epoch.0),
             members: names(newest.map_or(&[][..], |newest| &newest.members)),
-            auth_enabled: self.default.state.auth().enabled,
+            auth_enabled: Some(self.default.state.auth().enabled),
             ..KeyspaceStatus::of(&status)
         };
         let cluster = newest.filter(|_| !known.catalogue.is_empty());
@@ -84,7 +84,7 @@ impl KeyspaceAdmin {
             members: names(newest.as_ref().map_or(&[][..], Configuration::members)),
             remote,
             id: Some(row.id),
-            auth_enabled: open.as_ref().is_ok_and(|open| open.admin_state.state.auth().enabled),
+            auth_enabled: open.as_ref().ok().map(|open| open.admin_state.state.auth().enabled),
             own_client_ca: here.own_client_ca || is_listed,
             client_ca_missing: open.is_ok_and(|open| open.clients.lacks_client_ca()),
             placement: placement_status(row, cluster, &self.default.fenced_reports()),

@@ -52,6 +52,23 @@ async fn the_fence_outlasts_a_full_quota_and_its_gaps_are_named() {
     assert_eq!(refusal.code(), Code::DataLoss);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_etcd_without_authentication_needs_a_decision_where_default_requires_a_login() {
+    if !is_installed() {
+        return;
+    }
+    let cluster = start(1, "").await;
+    enable_auth(cluster.members[0].channel()).await;
+    let etcd = SourceEtcd::start(&cluster, "old", "http", "").await;
+    let old = etcd.channel();
+    retry_until_ok(&cluster, async || write(&old, put("job", "1")).await).await;
+
+    let rest = format!("{} --keyspace orders", etcd.address);
+    assert_refused(&cluster, &rest, "--accept-risk no-authentication").await;
+    let line = format!("migrate {rest} --accept-risk no-authentication --switch --yes");
+    run_ok(&cluster, &words(&line)).await;
+}
+
 /// Starts one cluster with a member from each of these backups.
 async fn restore(cluster: &Cluster, backups: &[&str]) -> Vec<SourceEtcd> {
     let members: Vec<_> = backups.iter().map(|name| (*name, free_address())).collect();

@@ -38,7 +38,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
 impl Administrator {
     pub(crate) async fn create_varied_keyspaces(&self) -> anyhow::Result<()> {
         for (options, system) in KEYSPACES {
-            let mut arguments = split_arguments(&format!("keyspace create {options} --accept-risk one-disk"));
+            let mut arguments = split_arguments(&format!("keyspace create {options} --accept-risk one-disk --no-auth"));
             arguments.extend(system.map(|system| format!("--system={system}")));
             self.context.cluster.synod_at_startup(&arguments).await?;
         }

@@ -84,7 +84,7 @@ impl Lifetime {
 
     async fn restore_into(&mut self, name: &str, access: Access, source: &str) -> DrillResult {
         let (home, flags) = (self.pick_home(&self.intent.present()), self.flags_for_present_nodes());
-        let login = if access == Access::Open { " --no-auth" } else { "" };
+        let login = if access == Access::Password { "" } else { " --no-auth" };
         let line = format!("backup restore {source} --keyspace {name} --home {home}{login} {flags}");
         self.require(&line).await?;
         let mut intent = KeyspaceIntent::new(access);
