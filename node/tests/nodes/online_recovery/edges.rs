@@ -46,16 +46,15 @@ async fn recover_and_add_node() -> Cluster {
     cluster
 }
 
-/// Waits until `synod status --check` at each of these nodes fails because of a split brain, and names this `cause`.
+/// Waits until the verdict of each of these nodes reports a split brain with this `cause`. `synod status` cannot tell
+/// the nodes apart here: it finds both sides, and shows the verdict of either.
 async fn await_split_brain(cluster: &Cluster, indexes: &[usize], cause: &str) {
     for index in indexes {
-        let line = format!("status --check --endpoints 127.0.0.1:{}", cluster.members[*index].http);
         let is_reported = async || {
-            let output = synod(cluster, &words(&line)).await;
-            let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-            (!output.status.success() && text.contains("(split brain)") && text.contains(cause)).then_some(())
+            let verdict = cluster.members[*index].get("/v1/verdict").await;
+            verdict.filter(|body| body.contains("(split brain)") && body.contains(cause))
         };
-        cluster.until("the status reports a split brain", is_reported).await;
+        cluster.until("the verdict reports a split brain", is_reported).await;
     }
 }
 
@@ -205,6 +204,7 @@ async fn a_copy_of_a_stopped_node_fences_only_at_an_address_that_the_other_side_
         put_with_retry(&cluster, member.clients, put("k", "original")).await;
     }
     assert_eq!(get_with_retry(&cluster, orders, "k").await, "v");
+    assert_refused(&cluster, "status --check", "split brain").await;
 
     // An administrator declares that n3 has moved. The fenced node passes nothing on.
     cluster.members[0].kill();
