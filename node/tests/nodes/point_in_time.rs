@@ -249,7 +249,8 @@ async fn a_lost_cluster_is_restored_from_its_archive_alone() {
     etcdctl(new.cluster.members[0].clients, "put greeting again");
     // The command's first check reads the revision from the node's status, which is published periodically.
     run_until(&new.cluster, &["keyspace", "list", "-o", "json"], r#""revision": 1003"#).await;
-    new.assert_refused("backup restore --all", "default is not empty").await;
+    new.assert_refused("backup restore --all --keep-revisions", "default is not empty")
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -271,14 +272,15 @@ async fn an_early_point_gets_the_later_protection_and_a_new_revision_in_another_
     let restore = "backup restore orders --revision 2 --keyspace";
     new.assert_refused(&format!("{restore} before"), "orders requires a login")
         .await;
-    new.run(&format!("{restore} orders --no-auth")).await;
-    assert_eq!(new.json("keyspace list").await[1]["own_client_ca"], true);
 
     let flags = "--root-password-file password --shared-ca";
     let restored = new.json(&format!("{restore} before {flags}")).await;
     assert!(restored["compacted"].as_i64() > Some(4), "{restored}");
     assert_eq!(etcdctl(new.before, "--user root:new get order/1"), "order/1\nopen");
     try_etcdctl(new.before, "get order/1").expect_err("authentication is enabled");
+
+    new.run(&format!("{restore} orders --no-auth")).await;
+    assert_eq!(new.json("keyspace list").await[2]["own_client_ca"], true);
 }
 
 #[tokio::test(flavor = "multi_thread")]
