@@ -6,8 +6,8 @@ topology: ""
 # Your own manifests instead of a topology: --set-file manifests=FILE, with the output of `kubectl kustomize`.
 manifests: ""
 
-# A new cluster waits for `synod bootstrap`. Only for tests and unattended set-ups: until this time, at most a day ahead, pods with
-# empty disks create a cluster by themselves, and a pod that has lost its disk may vote again. An expired value can stay.
+# A new cluster waits for `synod bootstrap`. Only for tests and unattended set-ups: until this time, at most a day ahead, pods
+# with empty disks create a cluster by themselves, and a pod that has lost its disk may vote again. An expired value can stay.
 #     --set bootstrapUntil=$(date -u -d '+15 min' +%FT%TZ)
 bootstrapUntil: null
 
