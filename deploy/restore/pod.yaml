@@ -44,6 +44,8 @@ spec:
         # Sets the new revision, so all pods need the same value.
         - --restore-time=RESTORE_TIME
         - --node=$(REGION)-INDEX
+        # Confirms that the data needs neither a login nor a client certificate.
+        # - --no-auth
       env:
         - name: REGION
           valueFrom:

@@ -123,7 +123,7 @@ def check_archive(sites: Sites, layout: Layout, clients: Clients, rounds: int) -
 
 def restore(new: Sites, clients: Clients, history: str) -> None:
     """Names the history, because the archive alone cannot tell which side of a recovery was kept."""
-    options = [f"--bucket-endpoint={new.bucket_endpoint}", f"--cluster={history}", *RISKS]
+    options = [f"--bucket-endpoint={new.bucket_endpoint}", f"--cluster={history}", "--no-auth", *RISKS]
     new.synod("backup", "restore", "--all", "--skip=placed", f"--url={URL}", *options)
     new.synod("backup", "restore", "placed", "--keyspace=placed", f"--url={OWN_URL}", *options)
     for client in clients.values():

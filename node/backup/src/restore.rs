@@ -7,7 +7,7 @@ use paxos::{ClusterId, Slot};
 use quorum::Epoch;
 use settings::{Settings, restored};
 use storage::journal::Identity;
-use storage::machine::BootstrapOptions;
+use storage::machine::{BootstrapOptions, StateRow};
 use storage::snapshot::{RocksSink, RocksSinkOptions, SnapshotStager, SnapshotVerifier};
 use storage::tables::{StateSettings, TablesError};
 use storage::{DirectoryStatus, Store};
@@ -29,7 +29,8 @@ const MAX_RESTORED_REVISION: i64 = i64::MAX / 2;
 /// from those two, and `identity` builds the node's identity from that epoch. Nodes that were restored differently
 /// therefore reject each other.
 ///
-/// `decide` sees the verified file before anything is written. It returns the `bump`, or rejects the restore.
+/// `decide` sees the verified file, and whether it requires a login, before anything is written. It returns the `bump`,
+/// or rejects the restore.
 ///
 /// The cluster must be a new one, because nodes of the old one may still run and have newer data than the file.
 ///
@@ -38,7 +39,7 @@ const MAX_RESTORED_REVISION: i64 = i64::MAX / 2;
 pub fn restore<E: From<BackupFileError>>(
     file: &Path,
     settings: &Settings,
-    decide: impl FnOnce(&BackupSummary, &OmittedSettings) -> Result<u64, E>,
+    decide: impl FnOnce(&BackupSummary, &OmittedSettings, bool) -> Result<u64, E>,
     identity: impl Fn(Epoch) -> Identity,
 ) -> Result<BackupSummary, E> {
     let dir = &settings.data_dir;
@@ -54,15 +55,19 @@ pub fn restore<E: From<BackupFileError>>(
     let saved = BackupFile::open_with(file, &reserve)?;
     let mut size = CompressedSizeEstimator::default();
     let (mut verifier, mut omitted) = (SnapshotVerifier::new(), OmittedSettings::default());
+    let mut requires_login = false;
     let facts = saved.read(&mut |chunk| {
         size.add(chunk);
-        verifier.take(chunk, &mut |key, value| omitted.add_row(key, value))?;
+        verifier.take(chunk, &mut |key, value| {
+            requires_login |= matches!(StateRow::read(key, value)?, Some(StateRow::Users { enabled: true, .. }));
+            omitted.add_row(key, value)
+        })?;
         Ok(())
     })?;
     if facts.cluster == settings.cluster {
         return Err(BackupFileError::SameClusterName(facts.cluster).into());
     }
-    let bump = check_bump(facts.revision, decide(&facts, &omitted)?)?;
+    let bump = check_bump(facts.revision, decide(&facts, &omitted, requires_login)?)?;
     // Builds up to 0.4.0 compact a raised state at another revision, so their nodes must get a different epoch.
     let variant = if bump > 0 { " watchable" } else { "" };
     let began = format!("{} {bump}{variant}", facts.checksum);

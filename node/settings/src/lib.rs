@@ -259,6 +259,14 @@ pub enum LogFormat {
 }
 
 impl Settings {
+    /// Returns whether other machines can connect to a client port without a client certificate.
+    #[must_use]
+    pub fn accepts_any_client(&self) -> bool {
+        let mut ports = (self.keyspace_ports.iter().map(|(_, port)| port)).chain([&self.listen.clients]);
+        let client_ca = self.client_tls.as_ref().and_then(|tls| tls.client_ca.as_ref());
+        ports.any(|port| !port.ip().is_loopback()) && client_ca.is_none_or(|ca| !ca.required)
+    }
+
     /// Merges the layers and validates the result. The error lists every invalid key with the origin of its value.
     pub fn resolve(layers: &SettingsLayers) -> Result<Settings, SettingsErrors> {
         let MergedLayers {

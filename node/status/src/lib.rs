@@ -141,6 +141,9 @@ pub struct NodeStatus {
     /// Whether clients without admin access or a login can change membership and leadership through this node.
     #[serde(default)]
     pub client_port_unprotected: bool,
+    /// Whether other machines can connect to a client port without a client certificate.
+    #[serde(default)]
+    pub accepts_any_client: bool,
     /// Why this node would deny its own `synod drain`. Only `/v1/status` of `default` reports this.
     #[serde(default)]
     pub drain_access_error: Option<String>,

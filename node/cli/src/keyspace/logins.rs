@@ -54,14 +54,46 @@ pub(crate) enum LostLoginError {
     Unknown { original: String, name: String },
 }
 
+/// A copy from another cluster would accept every client on the network.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the cluster {cluster} may have required client certificates, which a backup does not record, but anyone who reaches \
+     this cluster could read and change the copy"
+)]
+pub(crate) struct LostCertificateError {
+    cluster: String,
+}
+
+/// The client port through which a restored copy will be served.
+pub(crate) struct ServingPort<'a> {
+    pub(crate) cluster: &'a str,
+    pub(crate) accepts_any_client: bool,
+}
+
+impl ServingPort<'_> {
+    /// Compares the port with that of the cluster `origin`, for a copy that has no login and no CA of its own.
+    pub(crate) fn check_origin(&self, origin: &str) -> Result<(), LostCertificateError> {
+        if self.accepts_any_client && self.cluster != origin {
+            let cluster = origin.escape_debug().to_string();
+            return Err(LostCertificateError { cluster });
+        }
+        Ok(())
+    }
+}
+
 impl NewKeyspace<'_> {
+    /// Returns whether the keyspace will require its own client CA, or the cluster requires one for its name already.
+    pub(crate) fn is_behind_own_ca(&self, all: &[KeyspaceStatus]) -> bool {
+        self.has_own_ca || all.iter().any(|known| known.name == self.name && known.own_client_ca)
+    }
+
     /// Compares the keyspace with its source, and with `default`, whose clients can reach it unless it has its own CA.
     /// `all` lists the cluster's keyspaces.
     pub(crate) fn check_login(&self, all: &[KeyspaceStatus]) -> Result<(), LostLoginError> {
         if self.requires_login {
             return Ok(());
         }
-        let has_own_ca = self.has_own_ca || all.iter().any(|known| known.name == self.name && known.own_client_ca);
+        let has_own_ca = self.is_behind_own_ca(all);
         let default = all.iter().find(|known| known.name == DEFAULT && !has_own_ca);
         for known in self.source.cloned().into_iter().chain(default.map(Original::of)) {
             let (original, name) = (known.name, self.name.to_owned());
@@ -108,6 +140,19 @@ mod tests {
         assert!(is_allowed(true, None, false, true));
         assert!(!is_allowed(false, Some(&orders(true)), false, true));
         assert!(is_allowed(true, Some(&orders(true)), true, false));
+    }
+
+    #[test]
+    fn only_a_copy_from_another_cluster_on_an_open_port_may_have_lost_its_certificates() {
+        let is_allowed = |origin, accepts_any_client| {
+            let port = ServingPort {
+                cluster: "shop",
+                accepts_any_client,
+            };
+            port.check_origin(origin).is_ok()
+        };
+        assert!(is_allowed("shop", true) && is_allowed("other", false));
+        assert!(!is_allowed("other", true));
     }
 
     #[test]

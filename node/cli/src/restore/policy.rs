@@ -10,9 +10,9 @@ use base::space::ByteSize;
 use clap::Args;
 use client::admin::calls;
 use settings::keyspace::DEFAULT;
-use status::KeyspaceStatus;
+use status::{KeyspaceStatus, NodeStatus};
 
-use crate::keyspace::{LOGIN_FLAGS, NewKeyspace, Original, hash_password};
+use crate::keyspace::{LOGIN_FLAGS, NewKeyspace, Original, ServingPort, hash_password};
 use crate::keyspace_client::AdminTarget;
 
 /// The options that decide which clients a restored keyspace accepts.
@@ -21,7 +21,7 @@ pub(crate) struct AccessOptions {
     /// Enables authentication if the backup has it disabled, with the password of the user root from this file
     #[arg(long, value_name = "FILE")]
     root_password_file: Option<PathBuf>,
-    /// Restores a backup without authentication, even if its keyspace or `default` requires a login
+    /// Restores a backup without authentication, even if the copy is then more open than its source or `default`
     #[arg(long, conflicts_with = "root_password_file")]
     no_auth: bool,
     /// Requires the keyspace's own client CA, even if the backup does not
@@ -46,7 +46,7 @@ impl AccessOptions {
 /// What the administrator has decided about the clients of a restored keyspace.
 pub(crate) struct Access {
     pub(super) password_hash: Option<String>,
-    no_auth: bool,
+    pub(crate) no_auth: bool,
     /// Whether it requires its own client CA; `None` to do as the saved keyspace.
     pub(crate) own_ca: Option<bool>,
 }
@@ -91,6 +91,17 @@ impl RestorePolicy {
         {
             bail!("{error}, because the backup has authentication disabled. {LOGIN_FLAGS}");
         }
+        if !access.no_auth && !new.requires_login && !new.is_behind_own_ca(&all) {
+            let node: NodeStatus = admin.nodes().client().send(&calls::read_status())?;
+            let port = ServingPort {
+                cluster: &node.cluster,
+                accepts_any_client: node.accepts_any_client,
+            };
+            if let Err(error) = port.check_origin(&steps.file_summary().cluster) {
+                bail!("{error}. {LOGIN_FLAGS}");
+            }
+        }
+
         let present = all
             .iter()
             .find(|known| known.name == name)

@@ -31,8 +31,9 @@ use super::environment::environment;
 use super::start::path_as_str;
 use crate::backup_summary::print_summary;
 use crate::bucket_flags::BucketFlags;
+use crate::keyspace::ServingPort;
 use crate::output::exit_code;
-use crate::restore::{AccessOptions, RevisionBump};
+use crate::restore::{Access, AccessOptions, RevisionBump};
 
 /// Backs up and restores keyspaces, verifies backup files, and converts etcd backups
 #[derive(Debug, Args)]
@@ -94,7 +95,7 @@ struct StatusArgs {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("protected")
-    .args(["root_password_file", "no_auth", "own_ca"])
+    .args(["root_password_file", "own_ca"])
     .multiple(true)
     .conflicts_with("settings"))]
 struct RestoreArgs {
@@ -188,14 +189,14 @@ fn restore(args: &RestoreArgs) -> Result<BackupSummary> {
         (Some(name), _) => read_backup(&resolve_backup(&args.file)?, &args.bucket, |file| {
             args.target.restore(name, file, bump, &access)
         }),
-        (None, Some(settings)) => restore_node(args, settings, bump, access.own_ca == Some(false)),
+        (None, Some(settings)) => restore_node(args, settings, bump, &access),
         (None, None) => Err(anyhow!(
             "give a keyspace with --keyspace, or a node's settings with --settings"
         )),
     }
 }
 
-fn restore_node(args: &RestoreArgs, settings: &Path, stated: Option<u64>, shared_ca: bool) -> Result<BackupSummary> {
+fn restore_node(args: &RestoreArgs, settings: &Path, stated: Option<u64>, access: &Access) -> Result<BackupSummary> {
     // Apply the environment as the node does, because a pod's settings may come from variables.
     let mut layers = SettingsLayers::new()
         .with_file(settings)?
@@ -225,14 +226,18 @@ fn restore_node(args: &RestoreArgs, settings: &Path, stated: Option<u64>, shared
         members: settings.genesis.members(),
         stated,
         time: args.restore_time,
-        shared_ca,
+        access,
+        port: ServingPort {
+            cluster: &settings.cluster,
+            accepts_any_client: settings.accepts_any_client(),
+        },
         all_nodes: args.target.placement.choice().regions.is_some(),
     };
     let summary = read_backup(&args.file, &args.bucket, |file| {
         backup::restore(
             file,
             &settings,
-            |saved, omitted| options.decide(saved, omitted),
+            |saved, omitted, requires_login| options.decide(saved, omitted, requires_login),
             identity,
         )
     })?;

@@ -8,7 +8,8 @@ use backup::{BackupFileError, BackupSummary, OmittedSettings};
 use client::survey::placement::{allows, describe_regions};
 use quorum::Member;
 
-use crate::restore::choose_bump;
+use crate::keyspace::ServingPort;
+use crate::restore::{Access, choose_bump};
 
 /// How far the clocks of two machines may differ.
 const MAX_CLOCK_SKEW: Duration = Duration::from_mins(10);
@@ -31,17 +32,25 @@ pub(super) struct NodeRestore<'a> {
     /// The revision bump, if the options state one.
     pub(super) stated: Option<u64>,
     pub(super) time: Option<Timestamp>,
-    pub(super) shared_ca: bool,
+    pub(super) access: &'a Access,
+    pub(super) port: ServingPort<'a>,
     pub(super) all_nodes: bool,
 }
 
 impl NodeRestore<'_> {
     /// Returns the revision bump. Fails if `default` of the new cluster would be more open than the saved keyspace.
-    pub(super) fn decide(&self, saved: &BackupSummary, omitted: &OmittedSettings) -> Result<u64> {
+    pub(super) fn decide(&self, saved: &BackupSummary, omitted: &OmittedSettings, requires_login: bool) -> Result<u64> {
         ensure!(
-            self.shared_ca || !omitted.policy.client_ca.is_required(),
+            self.access.own_ca == Some(false) || !omitted.policy.client_ca.is_required(),
             BackupFileError::OwnClientCa
         );
+        if !requires_login
+            && !self.access.no_auth
+            && let Err(error) = self.port.check_origin(&saved.cluster)
+        {
+            bail!("{error}. Set client_tls.trusted_ca_file to require certificates, or add --no-auth to require none");
+        }
+
         let regions = Vec::from_iter(omitted.placement.iter().flat_map(|rule| rule.regions.iter().cloned()));
         if !self.all_nodes
             && let Some(outside) = self.members.iter().find(|member| !allows(&regions, &member.region))

@@ -82,6 +82,7 @@ pub(super) fn fixed_status(settings: &Settings) -> NodeStatus {
         // Without a token, the clients of a loopback port have admin access anyway. `/v1/status` also considers users.
         client_port_unprotected: settings.client_port_operations
             && (settings.admin_token_file.is_some() || !settings.listen.clients.ip().is_loopback()),
+        accepts_any_client: settings.accepts_any_client(),
         admitted_in: settings.introduced.as_ref().map_or(0, |_| u64::MAX),
         ..NodeStatus::default()
     }

@@ -142,6 +142,26 @@ async fn a_file_keeps_its_regions_in_another_cluster() {
     assert_eq!(keyspace_status(&new, "orders").await.members, ["n1"]);
 }
 
+/// The new node never starts, so nothing listens at its address.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_file_without_a_login_needs_a_decision_in_another_cluster_that_accepts_any_client() {
+    let old = start(1, "").await;
+    run_all(&old, &["snapshot save open.snap --keyspace default"]).await;
+    enable_auth(channel(&old.members[0], "default")).await;
+    run_all(&old, &["snapshot save login.snap --keyspace default"]).await;
+
+    let new = Cluster::prepare_as("other", 1, "majority");
+    let restore = |file: &str, directory: &str| {
+        let file = old.directory.path().join(file).display().to_string();
+        format!("snapshot restore {file} --settings n1.toml --data-dir {directory}")
+    };
+    run_all(&new, &[&restore("open.snap", "loopback")]).await;
+    new.members[0].edit_settings(|text| text.replace("[listen]", "[listen]\nkeyspaces = 'orders=192.0.2.1:2479'"));
+    let open = restore("open.snap", "open");
+    refused(&new, &open, "may have required client certificates").await;
+    run_all(&new, &[&format!("{open} --no-auth"), &restore("login.snap", "login")]).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_file_of_etcd_gets_a_new_revision_each_time_and_cannot_tell_its_ca() {
     let cluster = start(1, "").await;
