@@ -10,6 +10,6 @@ mod tests;
 mod tokens;
 
 pub use calls::{CallDecision, CallKind, KnownMembers, MembershipCheck, authorize_call};
-pub use removal::{RejoinError, check_rejoin, record_removal};
+pub use removal::{RejoinError, check_rejoin, find_client_limits, record_removal};
 pub use revocation::{ALL_CERTIFICATES, PeerResponses, Revocation, RevocationError, check_revocation};
 pub use tokens::{TokenDecision, TokenReport, decide_token};

@@ -1,8 +1,10 @@
-//! U12: keeps a removed node from joining again by itself.
+//! U12: keeps a removed node from joining again by itself, and from being a client.
 //!
 //! A log keeps no retired configurations, so each removal is recorded beside the revocations, before it is proposed.
 //! The record revokes no certificate: the node must still vote until its keyspaces have followed, and connect to learn
 //! of its removal. It has no effect on a member either, so it is harmless if the removal then fails.
+
+use std::collections::BTreeMap;
 
 use quorum::{Member, NodeId};
 use storage::machine::{AccessCommand, AccessRecords, NodeRevocation};
@@ -74,6 +76,21 @@ pub fn check_rejoin(
     }
 }
 
+/// Returns, for each node with a record, the earliest `notBefore` with which its certificate is a valid client's.
+/// The client port usually trusts the cluster's CA, so a removed node would otherwise keep its access to the data.
+#[must_use]
+pub fn find_client_limits(records: &AccessRecords, members: &[Member]) -> BTreeMap<NodeId, i64> {
+    let limit = |node: NodeId, record: &NodeRevocation| {
+        if members.iter().any(|member| member.node == node) {
+            record.issued_before
+        } else {
+            record.issued_before.max(record.revoked_at)
+        }
+    };
+    let records = records.revoked_nodes.iter();
+    records.map(|(node, record)| (*node, limit(*node, record))).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -117,6 +134,14 @@ mod tests {
             let is_admitted = |issued_at| check_rejoin(&records, &[], NODE, issued_at).is_ok();
             assert_eq!([first_admitted - 1, first_admitted].map(is_admitted), [false, true]);
         }
+    }
+
+    #[test]
+    fn a_record_rejects_a_client_only_while_its_node_is_not_a_member() {
+        let mut records = AccessRecords::default();
+        remove(&mut records, NODE, 100);
+        assert_eq!(find_client_limits(&records, &[])[&NODE], 100);
+        assert_eq!(find_client_limits(&records, &[member(4, 'a')])[&NODE], 0);
     }
 
     #[test]

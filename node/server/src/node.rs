@@ -189,10 +189,11 @@ impl Node {
     ) -> (RenewalMetrics, CertificateSources) {
         let (settings, transport, stopping) = (&self.settings, &self.parts.transport, &self.parts.stopping);
         tokio::spawn(revoked_nodes::enforce(
-            logs.state.clone(),
+            logs.clone(),
             settings.cluster.clone(),
             transport.clone(),
-            ports.client_tls.iter().chain(&ports.http_tls).cloned().collect(),
+            ports.client_tls.clone(),
+            ports.http_tls.clone(),
         ));
         let renewals = RenewalMetrics::new(&self.registry);
         let (loaded, peer_files) = watch::channel(certificates.clone().unwrap_or_default());

@@ -1,12 +1,15 @@
-//! Passes the revocations in the state of `default` to the ports, which reject those certificates (U8).
+//! Passes the revocations in the state of `default` to the ports, which reject those certificates (U8, U12).
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::listen::PortTls;
+use control::node_access::find_client_limits;
 use engine::current_state::StateHandle;
 use tokio::time::sleep;
 use transport::{RevokedNodes, Transport};
+
+use crate::cluster_logs::ClusterLogs;
 
 /// How often the state is checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -21,16 +24,39 @@ pub(crate) fn read(state: &StateHandle, cluster: &str) -> Option<RevokedNodes> {
     })
 }
 
-/// Keeps the peer port and the TLS `ports` up to date. Runs until the runtime shuts down.
-pub(crate) async fn enforce(state: Arc<StateHandle>, cluster: String, transport: Transport, ports: Vec<PortTls>) {
-    let mut enforced = Arc::<RevokedNodes>::default();
+/// Returns the certificates that the client port rejects, which include those of removed nodes. The other ports accept
+/// those, because a node must learn of its removal, and report when it may be switched off.
+fn read_for_clients(logs: &ClusterLogs, cluster: &str) -> Option<RevokedNodes> {
+    let records = logs.state.access()?;
+    Some(RevokedNodes {
+        cluster: cluster.to_owned(),
+        issued_before: find_client_limits(&records, logs.default.status().newest_members()),
+    })
+}
+
+/// Keeps the peer port and the ports with TLS up to date. Runs until the runtime shuts down.
+pub(crate) async fn enforce(
+    logs: ClusterLogs,
+    cluster: String,
+    transport: Transport,
+    client_port: Option<PortTls>,
+    admin_port: Option<PortTls>,
+) {
+    let (mut enforced, mut enforced_for_clients) = (Arc::<RevokedNodes>::default(), Arc::<RevokedNodes>::default());
     loop {
-        if let Some(revoked) = read(&state, &cluster).filter(|revoked| *revoked != *enforced) {
+        if let Some(revoked) = read(&logs.state, &cluster).filter(|revoked| *revoked != *enforced) {
             enforced = Arc::new(revoked);
             transport.set_revoked(enforced.clone());
-            for port in &ports {
+            if let Some(port) = &admin_port {
                 port.set_revoked_nodes(enforced.clone());
             }
+        }
+        if let Some(port) = &client_port
+            && let Some(rejected) = read_for_clients(&logs, &cluster)
+            && rejected != *enforced_for_clients
+        {
+            enforced_for_clients = Arc::new(rejected);
+            port.set_revoked_nodes(enforced_for_clients.clone());
         }
         sleep(POLL_INTERVAL).await;
     }

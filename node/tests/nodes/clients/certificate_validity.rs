@@ -12,9 +12,9 @@ use tokio_rustls::client::TlsStream;
 use transport::Identity;
 
 use crate::keyspaces::raw_client::tls_client_config;
-use crate::support::admin::run_until;
+use crate::support::admin::{run_ok, run_until, words};
 use crate::support::certificates::{issue_for_seconds, make_crl};
-use crate::support::{Cluster, TIMEOUT};
+use crate::support::{Cluster, TIMEOUT, free_port};
 
 const SETTINGS: &str = "[client_tls]\ncert_file = \"certs/node-1.pem\"\nkey_file = \"certs/node-1.key\"\n\
     trusted_ca_file = \"certs/ca.pem\"\nclient_crl_file = \"certs/crl\"\n";
@@ -144,4 +144,23 @@ async fn a_port_rejects_the_clients_of_a_ca_while_its_own_list_is_unusable() {
     };
     cluster.until("the list is loaded", is_cleared).await;
     open(&cluster, 7, 3600, PUT).await;
+}
+
+/// U12.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_certificate_of_a_removed_node_is_no_longer_a_valid_client() {
+    let mut cluster = Cluster::prepare_with(1, "majority", &[], SETTINGS);
+    let certs = cluster.directory.path().join("certs");
+    issue_for_seconds(&certs, &identity(1), 3600);
+    fs::write(certs.join("crl"), make_crl(&certs, 99)).expect("written");
+    cluster.bootstrap().await;
+    let address = format!("127.0.0.1:{}", free_port());
+    let add = format!("member add n5 --node 5 --region region-1 --address {address} --out n5.join.toml");
+    run_ok(&cluster, &words(&add)).await;
+    let watch = open(&cluster, 5, 3600, WATCH).await;
+
+    run_ok(&cluster, &words("member remove n5")).await;
+    let _ = closed(watch).await;
+    cluster.await_message(0, "the client's certificate was revoked").await;
+    open(&cluster, 6, 3600, PUT).await;
 }
