@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 use quorum::{Member, NodeId};
 use storage::machine::{AccessCommand, AccessRecords, NodeRevocation};
 
+use crate::mutant::{ControlMutant, mutated};
+
 /// How many seconds before its issue a certificate of `synod certs` becomes valid.
 const BACKDATING_SECONDS: i64 = 3600;
 
@@ -67,7 +69,7 @@ pub fn check_rejoin(
     };
 
     let is_member = members.iter().any(|member| member.node == node);
-    if is_member || issued_at >= record.revoked_at {
+    if is_member || issued_at >= record.revoked_at || mutated(ControlMutant::RemovedNodeRejoins) {
         Ok(())
     } else if record.covers_certificates() {
         Err(RejoinError::PartlyRevoked(node))
@@ -142,6 +144,15 @@ mod tests {
         remove(&mut records, NODE, 100);
         assert_eq!(find_client_limits(&records, &[])[&NODE], 100);
         assert_eq!(find_client_limits(&records, &[member(4, 'a')])[&NODE], 0);
+    }
+
+    #[test]
+    fn the_mutant_admits_a_removed_node() {
+        let mut records = AccessRecords::default();
+        remove(&mut records, NODE, 100);
+        crate::mutant::set(Some(ControlMutant::RemovedNodeRejoins));
+        assert_eq!(check_rejoin(&records, &[], NODE, 99), Ok(()));
+        crate::mutant::set(None);
     }
 
     #[test]

@@ -2,6 +2,8 @@
 //!
 //! A damaged file does not say whose list it is, so the node infers that from its earlier content and its location.
 
+use crate::mutant::{ControlMutant, mutated};
+
 /// What a node knows about the owner of an unusable list.
 #[derive(Clone, Debug)]
 pub struct UnusableListOrigin<Ca> {
@@ -15,7 +17,7 @@ impl<Ca: Clone> UnusableListOrigin<Ca> {
     /// Returns the CAs that no port and no keyspace may trust. `has_list` tells whether a CA has a usable list in
     /// another file.
     pub fn find_distrusted(self, has_list: impl Fn(&Ca) -> bool) -> Vec<Ca> {
-        if !self.signers.is_empty() {
+        if !self.signers.is_empty() || mutated(ControlMutant::UnreadListIgnored) {
             return self.signers;
         }
 
@@ -58,5 +60,12 @@ mod tests {
     #[test]
     fn a_leftover_list_without_a_ca_closes_nothing() {
         assert_eq!(distrusted("", "", "a"), "");
+    }
+
+    #[test]
+    fn the_mutant_trusts_the_ca_after_a_restart() {
+        crate::mutant::set(Some(ControlMutant::UnreadListIgnored));
+        assert_eq!(distrusted("", "a", ""), "");
+        crate::mutant::set(None);
     }
 }
