@@ -55,9 +55,10 @@ fn a_cluster_is_closed_unless_it_is_local_or_insecure_and_keeps_a_day_of_history
         ("::1,us --tls", true, false, false),
     ] {
         let (layout, report) = plan(&format!("shop --node {flags}")).expect(flags);
-        let text = layout.format_settings(&layout.nodes[0]);
-        let layers = SettingsLayers::new().with_text("generated", "/shop".into(), text);
-        let settings = Settings::resolve(&layers).expect(flags);
+        let root = tempfile::tempdir().expect("a directory");
+        layout.write_directories(root.path()).expect("written");
+        let layers = SettingsLayers::new().with_file(&root.path().join("n1/synod.toml"));
+        let settings = Settings::resolve(&layers.expect("readable")).expect(flags);
         assert_eq!(
             (settings.client_tls.is_some(), settings.http_tls.is_some()),
             (has_tls, has_tls),
