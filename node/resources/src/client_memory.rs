@@ -16,6 +16,9 @@ const WATCH_BYTES: u64 = 2 << 10;
 /// The number of copies that the node may keep of a watch's keys.
 const KEY_COPIES: u64 = 2;
 
+/// The size of the keys that the charge of a [reserved watch](ClientResource::ReservedWatch) covers.
+pub const RESERVED_KEY_BYTES: usize = 1 << 10;
+
 /// The limit for the buffers of watch streams is this fraction of the limit for clients.
 const BUFFER_DIVISOR: u64 = 8;
 
@@ -30,6 +33,9 @@ pub enum ClientResource {
     /// One of the first connections of a port. It may exceed the limit by an eighth, so that administrators and probes
     /// can reach a node whose client port has used up the memory.
     ReservedConnection,
+    /// One of the first streams or watches of a keyspace, with at most [`RESERVED_KEY_BYTES`] of keys. It may exceed
+    /// the limit by a sixteenth, so that one keyspace cannot stop the watches and locks of all others.
+    ReservedWatch,
     /// A stream of watches.
     WatchStream,
     /// A watch.
@@ -90,6 +96,7 @@ impl ClientMemory {
         let (bytes, limit) = match resource {
             ClientResource::Connection => (CONNECTION_BYTES, limit),
             ClientResource::ReservedConnection => (CONNECTION_BYTES, limit.saturating_add(limit / 8)),
+            ClientResource::ReservedWatch => (STREAM_BYTES, limit.saturating_add(limit / 16)),
             ClientResource::WatchStream => (STREAM_BYTES, watch_limit),
             ClientResource::Watch { key_bytes } => (WATCH_BYTES + KEY_COPIES * key_bytes as u64, watch_limit),
         };

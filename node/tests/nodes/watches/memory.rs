@@ -111,6 +111,8 @@ async fn watches_and_connections_of_all_keyspaces_share_a_limit_that_follows_the
     stream.fill(1).await;
     let rejection = WatchStream::open(&channel).await.err().expect("no memory");
     assert_eq!(rejection.code(), Code::ResourceExhausted, "{rejection}");
+    let mut reserved = WatchStream::open(&orders).await.expect("each keyspace has a reserve");
+    assert!(!reserved.watch(b"other".into()).await.canceled);
 
     let mut connections = Vec::new();
     let rejection = loop {
@@ -125,7 +127,7 @@ async fn watches_and_connections_of_all_keyspaces_share_a_limit_that_follows_the
         rejection.starts_with("HTTP/1.1 503") && rejection.contains(MESSAGE),
         "{rejection}"
     );
-    assert!(connections.len() > 250, "{}", connections.len());
+    assert!(connections.len() > 200, "{}", connections.len());
     let refused = "synod_connections_refused_total{port=\"clients\",reason=\"memory\"}";
     assert_eq!(member.metric(refused).await, Some(1.0), "the admin port works");
     let mut client = KvClient::new(orders);

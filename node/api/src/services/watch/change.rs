@@ -37,7 +37,7 @@ impl Api {
             progress: false,
             fragment: false,
         };
-        let mut memory = StreamMemory::open()?;
+        let mut memory = StreamMemory::open(&watches.reserve)?;
         memory.on_request(&watch)?;
 
         let registration = watches.open(false).await?;

@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use tonic::Status;
 
 use super::closed_status;
+use super::memory::WatchReserve;
 
 /// The maximum number of queued client commands. The thread handles about a million per second.
 const MAX_QUEUED_COMMANDS: usize = 1 << 16;
@@ -51,6 +52,7 @@ impl WatchIntervals {
 pub struct WatchHandle {
     inbox: Arc<Inbox>,
     intervals: WatchIntervals,
+    pub(super) reserve: WatchReserve,
 }
 
 /// Owns the dispatcher thread. Dropping it stops the thread and closes all watches.
@@ -131,6 +133,7 @@ impl WatchHandle {
     #[must_use]
     pub fn new(intervals: WatchIntervals) -> WatchHandle {
         WatchHandle {
+            reserve: WatchReserve::default(),
             inbox: Arc::default(),
             intervals,
         }

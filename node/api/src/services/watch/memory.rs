@@ -1,12 +1,14 @@
 //! Charges a stream and its watches to the node's [memory for clients](resources::client_memory).
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use resources::client_memory::{CLIENT_MEMORY, ClientCharge, ClientResource};
+use resources::client_memory::{CLIENT_MEMORY, ClientCharge, ClientMemoryError, ClientResource, RESERVED_KEY_BYTES};
 use storage::machine::watch::{WatchError, WatchPayload, WatchSpec};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 use tracing::warn;
 
@@ -15,18 +17,54 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 static LAST_WARNING: Mutex<Option<Instant>> = Mutex::new(None);
 
+/// The number of [reserved watches](ClientResource::ReservedWatch) of each keyspace.
+const RESERVED_WATCHES: usize = 512;
+
+/// The reserved watches of one keyspace. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct WatchReserve(Arc<Semaphore>);
+
+struct WatchCharge {
+    _charge: ClientCharge,
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Default for WatchReserve {
+    fn default() -> WatchReserve {
+        WatchReserve(Arc::new(Semaphore::new(RESERVED_WATCHES)))
+    }
+}
+
+impl WatchReserve {
+    fn charge(&self, resource: ClientResource) -> Result<WatchCharge, Status> {
+        let is_large = matches!(resource, ClientResource::Watch { key_bytes } if key_bytes > RESERVED_KEY_BYTES);
+        let permit = self.0.clone().try_acquire_owned().ok().filter(|_| !is_large);
+        let resource = if permit.is_some() {
+            ClientResource::ReservedWatch
+        } else {
+            resource
+        };
+        Ok(WatchCharge {
+            _charge: CLIENT_MEMORY.charge(resource).map_err(reject)?,
+            _permit: permit,
+        })
+    }
+}
+
 /// Follows the requests and responses of a stream. Dropping it releases all charges.
 pub(super) struct StreamMemory {
-    _stream: ClientCharge,
+    reserve: WatchReserve,
+    _stream: WatchCharge,
     /// The watches that have no response yet. The hub responds in order.
-    requested: VecDeque<ClientCharge>,
-    open: BTreeMap<i64, ClientCharge>,
+    requested: VecDeque<WatchCharge>,
+    open: BTreeMap<i64, WatchCharge>,
 }
 
 impl StreamMemory {
-    pub(super) fn open() -> Result<StreamMemory, Status> {
+    pub(super) fn open(reserve: &WatchReserve) -> Result<StreamMemory, Status> {
         Ok(StreamMemory {
-            _stream: charge(ClientResource::WatchStream)?,
+            reserve: reserve.clone(),
+            _stream: reserve.charge(ClientResource::WatchStream)?,
             requested: VecDeque::new(),
             open: BTreeMap::new(),
         })
@@ -35,7 +73,8 @@ impl StreamMemory {
     /// Charges a watch. Unless this fails, the hub must then create or refuse it.
     pub(super) fn on_request(&mut self, watch: &WatchSpec) -> Result<(), Status> {
         let key_bytes = watch.key.len() + watch.range_end.len();
-        self.requested.push_back(charge(ClientResource::Watch { key_bytes })?);
+        let charge = self.reserve.charge(ClientResource::Watch { key_bytes })?;
+        self.requested.push_back(charge);
         Ok(())
     }
 
@@ -50,15 +89,13 @@ impl StreamMemory {
     }
 }
 
-fn charge(resource: ClientResource) -> Result<ClientCharge, Status> {
-    CLIENT_MEMORY.charge(resource).map_err(|error| {
-        let mut last = LAST_WARNING.lock();
-        if last.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
-            *last = Some(Instant::now());
-            warn!(reason = %error, "watch rejected");
-        }
-        Status::resource_exhausted(format!("synod: {error}"))
-    })
+fn reject(error: ClientMemoryError) -> Status {
+    let mut last = LAST_WARNING.lock();
+    if last.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+        *last = Some(Instant::now());
+        warn!(reason = %error, "watch rejected");
+    }
+    Status::resource_exhausted(format!("synod: {error}"))
 }
 
 /// A buffer that counts against the limit until the connection has sent it.

@@ -62,7 +62,7 @@ impl Watch for Api {
         let Some(watches) = self.watches.clone() else {
             return Err(not_served("watching"));
         };
-        let memory = StreamMemory::open()?;
+        let memory = StreamMemory::open(&watches.reserve)?;
         let registration = watches.open(needs_leader).await?;
         Ok(body::into_response(WatchResponseStream::new(
             self.clone(),
