@@ -27,7 +27,8 @@ const MIN_CONNECTION_AGE: Duration = Duration::from_secs(1);
 /// closed.
 pub async fn serve(api: Api, port: impl Into<Port>, stop: watch::Receiver<bool>) {
     let port = port.into();
-    if let Ok(at) = port.listener.local_addr() {
+    let requires_certificates = port.tls.as_ref().is_some_and(|tls| tls.requires_client_certificates());
+    if !requires_certificates && let Ok(at) = port.listener.local_addr() {
         tokio::spawn(warn_if_auth_disabled(api.clone(), at, stop.clone()));
     }
     let default = Arc::new(KeyspaceServices::new(api, port.pages.clone(), &stop));

@@ -69,6 +69,12 @@ impl fmt::Debug for PortTls {
 }
 
 impl PortTls {
+    /// Returns whether the port rejects clients without a certificate.
+    #[must_use]
+    pub fn requires_client_certificates(&self) -> bool {
+        self.files.client_ca.as_ref().is_some_and(|ca| ca.required)
+    }
+
     /// Loads the TLS files of a port, or returns `None` if it has none. `data_dir` records which keyspaces have had
     /// their own CA.
     ///
