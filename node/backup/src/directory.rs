@@ -215,7 +215,7 @@ fn parse_time(text: &str) -> Option<OffsetDateTime> {
 mod tests {
     use paxos::{ClusterId, Slot};
     use quorum::Epoch;
-    use storage::machine::ApplyProgress;
+    use storage::machine::{ApplyProgress, Revision};
     use storage::snapshot::SnapshotOrigin;
 
     use super::*;
@@ -235,7 +235,9 @@ mod tests {
                 },
                 progress: ApplyProgress {
                     applied: Slot(slot.parse().ok()?),
-                    ..ApplyProgress::START
+                    revision: Revision(1),
+                    digest: 0,
+                    compacted: -1,
                 },
                 estimated_rows: 0,
             })

@@ -99,7 +99,7 @@ spec:
                     type: string
                     enum: [behind, one-disk, one-zone, one-region, one-node-stops, one-zone-stops, one-region-stops]
                 noAuth:
-                  description: Allows a new keyspace without secret, and so without a login, although the keyspace default requires one.
+                  description: Allows a new keyspace without a login, although the keyspace default requires one.
                   type: boolean
                 secret:
                   description: >-

@@ -152,7 +152,7 @@ impl fmt::Display for KubernetesReport {
             self.ca_file.display()
         )?;
         if let Some((certificate, key)) = self.client_cert_file.as_ref().zip(self.client_key_file.as_ref()) {
-            let [ca, certificate, key, root] = [&self.ca_file, certificate, key, &self.root].map(|path| quote(path));
+            let [ca, certificate, key, root] = [&self.ca_file, certificate, key, &self.root].map(quote);
             writeln!(
                 f,
                 "\nThe nodes reject clients without a certificate. Use yours with etcdctl, and issue one for each \

@@ -57,8 +57,8 @@ pub(crate) enum LostLoginError {
 /// A copy from another cluster would accept every client on the network.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the cluster {cluster} may have required client certificates, which a backup does not record, but anyone who reaches \
-     this cluster could read and change the copy"
+    "the cluster {cluster} may have required client certificates, which a backup does not record, but anyone who \
+     reaches this cluster could read and change the copy"
 )]
 pub(crate) struct LostCertificateError {
     cluster: String,
