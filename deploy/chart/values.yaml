@@ -69,7 +69,7 @@ trafficDistribution: ""
 terminationGracePeriodSeconds: null
 
 # Settings of synod.toml, such as {log: {level: debug}}. A change causes a rolling restart.
-# A new cluster in one region keeps a day of history, unless you set compaction.mode or compaction.keep.
+# A new cluster in one region keeps a day of history, and compacts early. Settings under compaction override that.
 settings: {}
 
 storage:

@@ -431,6 +431,9 @@ def only_new_clusters_get_a_day_of_history() -> Iterator[str]:
         ("the disks of an older cluster", {}, [other | {"metadata": {"name": "data-synod-1"}}], None),
         ("a region that may join an older cluster", {"topology": "grid-3x3/eu-west-1"}, [other], None),
     ]
+    shorter = template({"certificates": "secret", "settings": {"compaction": {"keep": "1h"}}}, running=installed)
+    if at(shorter, "ConfigMap/synod-security data SYNOD_COMPACTION_MODE") != "age":
+        yield "a shorter history turns compaction off"
     for name, values, running, wanted in cases:
         if (found := kept(values, running)) != wanted:
             yield f"{name}: the history is kept for {found}, not {wanted}"

@@ -70,7 +70,7 @@ lose() { # MACHINE
 }
 
 found() {
-    local ports=() name
+    local ports=() name deadline
     for name in "${keyspaces[@]%=*}"; do
         port[$name]=$((2478 + ${#port[@]}))
         ports+=("$name=0.0.0.0:${port[$name]}")
@@ -80,15 +80,19 @@ found() {
     follow docs/install/machines.md 'synod init' -e 's/ --survive zone//' \
         -e 's/ap-northeast-1a$/& --node 10.3.0.2,ap-northeast-1,ap-northeast-1b/'
     sed -i "/^\[listen\]/a keyspaces = \"$(IFS=,; echo "${ports[*]}")\"" example/n?/synod.toml
+    # Releases up to 0.7.0 lack both this command and the setting.
+    "$earlier" bootstrap --help >/dev/null 2>&1 || sed -i '/^early = /d' example/n?/synod.toml
     PATH=$PWD/earlier:$PATH follow docs/install/machines.md systemd/install
     if "$earlier" bootstrap --help >/dev/null 2>&1; then
         follow docs/install/machines.md 'systemctl enable'
         follow docs/install/machines.md 'synod bootstrap'
     else
         # Releases up to 0.7.0 bootstrap only at their start.
+        deadline=$(date -u -d '+15 min' +%FT%TZ)
         follow docs/install/machines.md 'systemctl enable' \
-            -e "s#systemctl enable --now synod#'echo SYNOD_BOOTSTRAP=$(date -u -d '+15 min' +%FT%TZ) >>/etc/synod/node.env; &'#"
-        follow docs/install/machines.md 'synod bootstrap' -e 's/^synod bootstrap$/until synod status --check; do sleep 1; done/'
+            -e "s#systemctl enable --now synod#'echo SYNOD_BOOTSTRAP=$deadline >>/etc/synod/node.env; &'#"
+        follow docs/install/machines.md 'synod bootstrap' \
+            -e 's/^synod bootstrap$/until synod status --check; do sleep 1; done/'
     fi
     follow docs/install/machines.md 'etcdctl put'
     follow docs/operating/status.md 'export SYNOD_ENDPOINTS'

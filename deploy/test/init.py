@@ -33,6 +33,7 @@ DEFAULTS = {
     "SYNOD_CLIENT_TLS_TRUSTED_CA_FILE": "/etc/synod/certificates/ca.pem",
     "SYNOD_COMPACTION_MODE": "age",
     "SYNOD_COMPACTION_KEEP": "24h",
+    "SYNOD_COMPACTION_EARLY": "true",
 }
 
 

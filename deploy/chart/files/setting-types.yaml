@@ -26,6 +26,7 @@ client_tls.keyspace_ca_dir: *path
 client_tls.min_version: &version {oneOf: [TLS1.2, TLS1.3]}
 client_tls.trusted_ca_file: *path
 clock_rate_ppm: {unit: integer, min: "-500000", max: "500000"}
+compaction.early: *boolean
 compaction.interval: {unit: duration, min: 1s}
 compaction.keep: &text {pattern: .*}
 compaction.mode: {oneOf: ["off", revisions, age]}

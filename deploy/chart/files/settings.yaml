@@ -26,6 +26,7 @@
 - client_tls.trusted_ca_file
 - clock_rate_ppm
 - cluster
+- compaction.early
 - compaction.interval
 - compaction.keep
 - compaction.mode

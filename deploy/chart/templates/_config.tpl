@@ -371,12 +371,17 @@ releases alone. A region of several may be joining a cluster that keeps all hist
 {{- define "synod.config.history" }}
   {{- $values := (first .).Values }}
   {{- $config := last . }}
-  {{- $defaults := dict "SYNOD_COMPACTION_MODE" "age" "SYNOD_COMPACTION_KEEP" "24h" }}
+  {{- $defaults := dict "SYNOD_COMPACTION_MODE" "age" "SYNOD_COMPACTION_KEEP" "24h" "SYNOD_COMPACTION_EARLY" "true" }}
   {{- $isAlone := and (eq $config.initialNodes (len $config.members)) (not $config.addedPod) }}
-  {{- if regexMatch "(?i)compaction[._](mode|keep)" (toJson (list $config.settings $values.patches)) }}
-    {{- with $config.security }}{{ $_ := set $config "security" (omit . "SYNOD_COMPACTION_MODE" "SYNOD_COMPACTION_KEEP") }}{{ end }}
-  {{- else if and $config.isNew $config.seesCluster $isAlone (not $values.manifests) }}
+  {{- if and $config.isNew $config.seesCluster $isAlone (not $values.manifests) }}
     {{- $_ := merge $config.security $defaults }}
+  {{- end }}
+  {{- /* Each default gives way to the user's own setting. A day is no valid `keep` for every mode. */}}
+  {{- $own := toJson (list $config.settings $values.patches) }}
+  {{- range $name, $keys := dict "MODE" "mode" "KEEP" "mode|keep" "EARLY" "early" }}
+    {{- if and $config.security (regexMatch (printf "(?i)compaction[._](%s)" $keys) $own) }}
+      {{- $_ := set $config "security" (omit $config.security (print "SYNOD_COMPACTION_" $name)) }}
+    {{- end }}
   {{- end }}
 {{- end }}
 

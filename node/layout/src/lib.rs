@@ -202,6 +202,11 @@ impl NodeLayout {
             "24h",
             "How far back watches and reads of earlier revisions can begin.",
         );
+        self.set(
+            "compaction.early",
+            true,
+            "Keeps less when a disk or a size limit is nearly full, so that writes continue.",
+        );
     }
 
     /// Makes the client port reject changes of membership and leadership.

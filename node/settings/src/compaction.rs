@@ -13,6 +13,8 @@ pub struct CompactionSettings {
     pub keep: Retention,
     /// How often the leader checks whether to compact.
     pub interval: Duration,
+    /// Whether a replica that runs out of space may keep less than `keep`.
+    pub early: bool,
 }
 
 /// The amount of history to keep.
@@ -52,9 +54,11 @@ impl CompactionSettings {
                 .map(|()| Retention::Everything),
         };
         let interval = keys.or("compaction.interval", Duration::from_secs(300), units::duration);
+        let early = keys.or("compaction.early", false, keys::boolean);
         let compaction = CompactionSettings {
             keep: keep?,
             interval: interval?,
+            early: early?,
         };
         mode?;
         if compaction.interval < MIN_INTERVAL {

@@ -91,6 +91,7 @@ pub(super) const SCALAR_KEYS: [&str; 93] = [
     "limits.memory_budget",
     "compaction.mode",
     "compaction.keep",
+    "compaction.early",
     "compaction.interval",
     "catch_up.max_bytes_per_second",
     "backup.url",

@@ -30,6 +30,7 @@ fn the_annotated_sample_is_valid_and_spells_out_the_defaults() {
     // A new cluster keeps a day of history, and one whose settings say nothing keeps all of it.
     assert_eq!(sample.compaction.keep, Retention::Age(Duration::from_secs(24 * 3600)));
     assert_eq!(minimal.compaction.keep, Retention::Everything);
+    assert!(sample.compaction.early && !minimal.compaction.early);
     assert_eq!(sample.compaction.interval, minimal.compaction.interval);
     assert_eq!(sample.reserve_bytes, minimal.reserve_bytes);
     assert_eq!(sample.quota_bytes, minimal.quota_bytes);

@@ -285,7 +285,10 @@ fn a_new_cluster_is_closed_keeps_a_day_of_history_and_has_no_deadline() {
         assert_eq!(root.join("ca/client-root.key").exists(), is_closed);
         for region in ["us-1", "sa-1"] {
             let [values, secrets] = ["values", "secrets"].map(|name| read(root, &format!("{region}/{name}.yaml")));
-            assert!(values.contains("compaction: {mode: age, keep: 24h}"), "{values}");
+            assert!(
+                values.contains("compaction: {mode: age, keep: 24h, early: true}"),
+                "{values}"
+            );
             assert_eq!(values.contains("trusted_ca_file"), is_closed, "{values}");
             assert_eq!(secrets.contains("crl.pem"), is_closed);
         }

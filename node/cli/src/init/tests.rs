@@ -71,6 +71,7 @@ fn a_cluster_is_closed_unless_it_is_local_or_insecure_and_keeps_a_day_of_history
             "{flags}"
         );
         assert_eq!(settings.compaction.keep, Retention::Age(Duration::from_secs(24 * 3600)));
+        assert!(settings.compaction.early);
 
         let text = report.to_string();
         assert_eq!(text.contains("export ETCDCTL_CERT="), is_closed, "{text}");

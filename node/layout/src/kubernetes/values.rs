@@ -121,8 +121,8 @@ impl Installation {
                 "settings:",
                 "  # Only the admin port, with the admin token, changes the cluster.",
                 "  admin: {client_port_operations: false}",
-                "  # How far back watches and reads of earlier revisions can begin. Older history is discarded.",
-                "  compaction: {mode: age, keep: 24h}",
+                "  # How far back watches and reads of earlier revisions can begin. Less is kept if space runs out.",
+                "  compaction: {mode: age, keep: 24h, early: true}",
             ]
             .map(str::to_owned),
         );

@@ -130,6 +130,7 @@ impl SettingsList {
         self.add("storage.reserve_bytes", settings.reserve_bytes);
         self.add("storage.quota_bytes", settings.quota_bytes);
         self.add_debug("compaction.keep", settings.compaction.keep);
+        self.add("compaction.early", settings.compaction.early);
         self.add_debug("compaction.interval", settings.compaction.interval);
         self.add_debug("scrub.pause", settings.scrub.pause);
         let backup = &settings.backup;

@@ -9,7 +9,7 @@ use tonic::transport::Channel;
 use crate::support::admin::{run_ok, words};
 use crate::support::{Cluster, etcdctl, etcdctl_with_retry, grpc, try_etcdctl};
 
-const SETTINGS: &str = "[compaction]\nmode = \"age\"\nkeep = \"24h\"\n";
+const SETTINGS: &str = "[compaction]\nmode = \"age\"\nkeep = \"24h\"\nearly = true\n";
 
 /// Overwrites one key with 128 KiB that do not compress. Returns the revision, or `None` if there is no space.
 async fn overwrite(cluster: &Cluster, channel: Channel) -> Option<i64> {
@@ -87,4 +87,26 @@ async fn a_follower_that_is_short_of_space_compacts_only_as_far_as_it_needs() {
     assert!(status.compacted < last * 3 / 4, "{} of {last}", status.compacted);
     let resumes = async || overwrite(&cluster, cluster.members[1].channel()).await;
     cluster.until("writes resume", resumes).await;
+}
+
+/// The second cluster has the same shortage later, so its compaction shows that the first one has had enough time.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn settings_without_early_compaction_keep_the_whole_retention() {
+    let mut clusters = Vec::new();
+    for settings in [&SETTINGS.replace("early = true", ""), SETTINGS] {
+        let mut cluster = Cluster::prepare_with(1, "majority", &[], settings);
+        cluster.set("storage.quota_bytes=8MiB");
+        cluster.bootstrap().await;
+        let last = fill(&cluster, cluster.members[0].channel()).await;
+        cluster.members[0].stop();
+        age_revision(&cluster.members[0].data(), last);
+        cluster.members[0].start(false);
+        cluster.leader().await;
+        clusters.push(cluster);
+    }
+
+    let is_compacted = |status: &status::NodeStatus| status.compacted > 0;
+    clusters[1].await_status(0, "it compacts early", is_compacted).await;
+    let status = clusters[0].members[0].status().await.expect("it responds");
+    assert!(!is_compacted(&status), "compacted at {}", status.compacted);
 }

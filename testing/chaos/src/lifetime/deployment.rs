@@ -122,6 +122,11 @@ impl Deployment {
             self.directory.display()
         );
         self.edit_settings(node, |settings| {
+            // The last release rejects this key.
+            let settings = match self.old {
+                Some(_) => settings.replace("early = true", ""),
+                None => settings,
+            };
             settings.replace("client_port_operations = false", "client_port_operations = true") + &tables
         })
     }

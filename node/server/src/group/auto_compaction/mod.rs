@@ -7,7 +7,7 @@
 //! | module | job |
 //! |---|---|
 //! | `schedule` | tracks the age of revisions |
-//! | `early` | compacts before the retention ends, if this replica runs out of space |
+//! | `early` | compacts before the retention ends, if `compaction.early` is set and this replica runs out of space |
 //! | `shortage` | decides whether and how far to do that |
 //! | `history` | measures what a compaction would free |
 
@@ -55,7 +55,7 @@ impl Compactor {
         tokio::select! {
             () = stopped(stop) => {}
             () = self.enforce_retention() => {}
-            () = EarlyCompaction::new(&self).run() => {}
+            () = EarlyCompaction::new(&self).run(), if self.settings.compaction.early => {}
         }
     }
 
