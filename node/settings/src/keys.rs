@@ -16,7 +16,7 @@ use super::validation::SettingError;
 use super::value_error::ValueError;
 
 /// The keys with a single string or number as their value. Environment variables and flags can set them too.
-pub(super) const SCALAR_KEYS: [&str; 93] = [
+pub(super) const SCALAR_KEYS: [&str; 94] = [
     "cluster",
     "node",
     "data_dir",
