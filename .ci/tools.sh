@@ -214,8 +214,12 @@ setup_dashboards() {
 setup_console() {
     local missing=()
     command -v chromium >/dev/null || command -v google-chrome >/dev/null || missing+=(chromium)
-    command -v npm >/dev/null || missing+=(nodejs npm)
     [ ${#missing[@]} = 0 ] || packages "${missing[@]}"
+    # Debian's Node.js is older.
+    if ! node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)' 2>/dev/null; then
+        say "Please install Node.js 26 or newer (https://nodejs.org/en/download), then try again."
+        exit 1
+    fi
 }
 
 # TLC, the model checker, comes as a jar inside a Python package; it lives outside the clone.

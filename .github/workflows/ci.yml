@@ -46,6 +46,9 @@ jobs:
         with:
           path: ~/.cache/synod-rocksdb
           key: rocksdb-${{ runner.os }}-${{ runner.arch }}-${{ steps.rocksdb.outputs.inputs }}-${{ hashFiles('storage/rocksdb/build') }}
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       # It installs the S3 server, Kubernetes and actionlint.
       - uses: mamba-org/setup-micromamba@v2
         with:
