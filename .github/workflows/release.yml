@@ -46,7 +46,7 @@ jobs:
           - {architecture: arm64, runner: ubuntu-24.04-arm}
     runs-on: ${{ matrix.runner }}
     # Debian 12 has the oldest glibc of the supported systems. Binaries linked on the runner itself would not start there.
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     # The node is compiled twice, for profile-guided optimisation.
     timeout-minutes: 180
     steps:

@@ -208,7 +208,7 @@ impl Field for ChangeRejection {
 
 impl Field for Configuration {
     fn put(&self, out: &mut Encoder) {
-        let bytes = postcard::to_allocvec(self).expect("a configuration is plain data");
+        let bytes = postcard::to_vec(self).expect("a configuration is plain data");
         Bytes::from(bytes).put(out);
     }
     fn read(input: &mut Bytes) -> Result<Self, CodecError> {

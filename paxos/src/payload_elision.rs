@@ -22,18 +22,18 @@ impl Value {
     /// Returns a non-cryptographic checksum of the value.
     pub(crate) fn checksum(&self) -> u64 {
         let Value::Commands(batch) = self else { return 0 };
-        let mut words = batch.as_bytes().chunks_exact(8);
+        let (words, rest) = batch.as_bytes().as_chunks();
         let mut sum = batch.as_bytes().len() as u64;
         let mut add = |word: [u8; 8]| {
             sum = (sum ^ u64::from_le_bytes(word)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
             sum ^= sum >> 32;
         };
-        for word in &mut words {
-            add(word.try_into().expect("a word of eight bytes"));
+        for word in words {
+            add(*word);
         }
 
         let mut last = [0; 8];
-        last[..words.remainder().len()].copy_from_slice(words.remainder());
+        last[..rest.len()].copy_from_slice(rest);
         add(last);
         sum
     }

@@ -95,9 +95,9 @@ fn unsupported_reason() -> Option<String> {
 /// Builds the binary, which has its own workspace, and returns its path.
 fn build_binary(cargo: &str) -> PathBuf {
     static BUILT: Once = Once::new();
-    // The test binary is at `TARGET/release/deps/NAME`, so the target directory is three levels up.
+    // The test binary is at `TARGET/release/build/PACKAGE/HASH/out/NAME`.
     let test = std::env::current_exe().expect("this test");
-    let target = test.ancestors().nth(3).expect("a target directory").join("faulty-disk");
+    let target = test.ancestors().nth(6).expect("a target directory").join("faulty-disk");
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../storage/faulty-disk/Cargo.toml");
     BUILT.call_once(|| {
         let built = Command::new(cargo)

@@ -38,6 +38,7 @@ mod background;
 #[cfg(feature = "rocks")]
 mod cursor;
 mod deprecated;
+mod encoding;
 pub mod files;
 #[cfg(feature = "rocks")]
 mod info_log;

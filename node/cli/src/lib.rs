@@ -138,7 +138,6 @@ enum Command {
 
 /// Parses the arguments of this process, runs the command, and returns its exit code. `release_memory` must make the
 /// allocator return freed memory to the OS.
-#[must_use]
 pub fn run(release_memory: fn()) -> ExitCode {
     base::output::finish(parse::parse::<CommandLine>().map_or_else(|code| code, |line| execute(line, release_memory)))
 }

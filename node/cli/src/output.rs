@@ -111,17 +111,22 @@ pub(crate) fn exit_code(command: &str, result: Result<()>) -> ExitCode {
     result.map_or_else(|error| fail(command, error), |()| ExitCode::SUCCESS)
 }
 
-/// Prints an error with its causes, and returns exit code 1.
-pub(crate) fn fail(command: &str, error: impl Into<Error>) -> ExitCode {
+/// Prints an error with its causes.
+pub(crate) fn print_error(command: &str, error: impl Into<Error>) {
     let error = error.into();
     print_failure_json(&error);
     eprintln!("synod {command}: {error:#}");
+}
+
+/// Prints an error, and returns exit code 1.
+pub(crate) fn fail(command: &str, error: impl Into<Error>) -> ExitCode {
+    print_error(command, error);
     ExitCode::FAILURE
 }
 
 /// Prints an error in the arguments or in the files that they name, and returns exit code 2.
 pub(crate) fn invalid_usage(command: &str, error: impl Into<Error>) -> ExitCode {
-    fail(command, error);
+    print_error(command, error);
     ExitCode::from(2)
 }
 

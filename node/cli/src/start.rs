@@ -16,7 +16,7 @@ use transport::wire::VersionRange;
 
 use super::bootstrap::BootstrapMode;
 use super::environment::environment;
-use super::output::{fail, invalid_usage};
+use super::output::{invalid_usage, print_error};
 use super::warning_layer::WarningLayer;
 
 /// The error of a start without settings.
@@ -150,7 +150,7 @@ pub(super) fn run_node(command: &str, settings: Settings, start: server::StartOp
         Ok(()) => exit_immediately(0),
         Err(error) => {
             tracing::error!(%error, "the node failed");
-            fail(command, error);
+            print_error(command, error);
             exit_immediately(1)
         }
     }

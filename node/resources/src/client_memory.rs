@@ -101,7 +101,7 @@ impl ClientMemory {
             ClientResource::Watch { key_bytes } => (WATCH_BYTES + KEY_COPIES * key_bytes as u64, watch_limit),
         };
         let add = |used: u64| Some(used + bytes).filter(|sum| *sum <= limit);
-        match self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add) {
+        match self.used.try_update(Ordering::Relaxed, Ordering::Relaxed, add) {
             Ok(_) => Ok(ClientCharge {
                 counter: &self.used,
                 bytes,

@@ -87,10 +87,10 @@ async fn recovery_from_one_disk_of_three_reports_possible_losses() {
             .await
             .expect("two of three");
     }
-    for member in 0..3 {
-        if member != survivor {
-            cluster.members[member].kill();
-            std::fs::remove_dir_all(cluster.members[member].data()).expect("the directory");
+    for (index, member) in cluster.members.iter_mut().enumerate() {
+        if index != survivor {
+            member.kill();
+            std::fs::remove_dir_all(member.data()).expect("the directory");
         }
     }
     let (settings, data) = (

@@ -475,7 +475,7 @@ proptest! {
 fn no_flipped_byte_leaves_a_quorum_system_unchanged() {
     for text in SYSTEMS {
         let system: quorum::SystemSpec = text.parse().expect("a quorum system");
-        let encoded = postcard::to_allocvec(&system).expect("plain data");
+        let encoded = postcard::to_vec(&system).expect("plain data");
         for (at, flip) in (0..encoded.len()).flat_map(|at| (0..=255).map(move |flip| (at, flip))) {
             let mut bytes = encoded.clone();
             bytes[at] ^= flip;

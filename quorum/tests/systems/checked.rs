@@ -60,7 +60,7 @@ fn decoded(system: &CheckedSystem, nodes: impl Iterator<Item = NodeId>) -> Confi
         text += &format!("[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"r\"\naddress = \"h:{node}\"\n");
     }
     let configuration: Configuration = toml::from_str(&text).expect("a valid configuration");
-    postcard::from_bytes(&postcard::to_allocvec(&configuration).expect("encodes")).expect("decodes")
+    postcard::from_bytes(&postcard::to_vec(&configuration).expect("encodes")).expect("decodes")
 }
 
 fn rules() -> impl Strategy<Value = Rule> {

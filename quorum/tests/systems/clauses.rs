@@ -152,7 +152,7 @@ proptest! {
                     let is = Phase::BOTH.map(|phase| configuration.is_quorum(phase, NodeSet::from_bits(bits)));
                     prop_assert_eq!(is, meant, "{} for {:#b}", spec, bits);
                 }
-                let binary = postcard::to_allocvec(&configuration).expect("a configuration can be written");
+                let binary = postcard::to_vec(&configuration).expect("a configuration can be written");
                 prop_assert_eq!(&postcard::from_bytes::<Configuration>(&binary).expect("and read"), &configuration);
                 let toml = toml::to_string(&configuration).expect("a configuration can be written");
                 prop_assert_eq!(toml::from_str::<Configuration>(&toml).expect("and read"), configuration);
@@ -175,7 +175,7 @@ proptest! {
     fn clauses_round_trip((_, spec) in regions_and_system()) {
         let text = spec.to_string();
         prop_assert_eq!(text.parse::<SystemSpec>(), Ok(spec.clone()), "{}", text);
-        let binary = postcard::to_allocvec(&spec).expect("a text");
+        let binary = postcard::to_vec(&spec).expect("a text");
         prop_assert_eq!(postcard::from_bytes::<SystemSpec>(&binary).expect("reads back"), spec);
     }
 }

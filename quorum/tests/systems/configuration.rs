@@ -385,7 +385,7 @@ fn released_systems_keep_their_text_encoding_and_fingerprint() {
         assert_eq!(configuration.spec().to_string(), spec);
         assert!(configuration.spec().is_legacy_compatible());
         assert_eq!(configuration.fingerprint(), fingerprint, "{spec}");
-        let bytes = postcard::to_allocvec(&configuration).expect("a configuration can be written");
+        let bytes = postcard::to_vec(&configuration).expect("a configuration can be written");
         let fnv = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
         assert_eq!(bytes.iter().fold(0xcbf2_9ce4_8422_2325, fnv), encoding, "{spec}");
     }
@@ -419,7 +419,7 @@ fn members_are_read_with_defaults() {
         serde_json::from_str::<quorum::Member>(r#"{"node":1,"name":"a","region":"r"}"#).is_err(),
         "no address"
     );
-    let binary = postcard::to_allocvec(member).expect("a member can be written");
+    let binary = postcard::to_vec(member).expect("a member can be written");
     assert_eq!(
         &postcard::from_bytes::<quorum::Member>(&binary).expect("and read"),
         member

@@ -377,7 +377,7 @@ proptest! {
         prop_assert!(back == spec || (is_grid(&spec) && back.to_string() == text));
         let json = serde_json::to_string(&spec).expect("a text");
         prop_assert_eq!(&serde_json::from_str::<SystemSpec>(&json).expect("reads back"), &back);
-        let binary = postcard::to_allocvec(&spec).expect("a text");
+        let binary = postcard::to_vec(&spec).expect("a text");
         prop_assert_eq!(&postcard::from_bytes::<SystemSpec>(&binary).expect("reads back"), &back);
     }
 
@@ -464,7 +464,7 @@ fn check_configuration(configuration: &Configuration, one: &Oracle, two: &Oracle
         &toml::from_str::<Configuration>(&toml).expect("and read"),
         configuration
     );
-    let binary = postcard::to_allocvec(configuration).expect("a configuration can be written");
+    let binary = postcard::to_vec(configuration).expect("a configuration can be written");
     let back: Configuration = postcard::from_bytes(&binary).expect("and read");
     prop_assert_eq!(back.fingerprint(), configuration.fingerprint());
     prop_assert_eq!(&back, configuration);
@@ -482,7 +482,7 @@ proptest! {
     #[test]
     fn an_invalid_proposal_is_not_decoded((regions, spec) in regions_and_spec()) {
         let proposal = quorum::Proposal { epoch: quorum::Epoch(3), alpha: 8, system: spec, members: members(&regions) };
-        let binary = postcard::to_allocvec(&proposal).expect("a proposal can be written");
+        let binary = postcard::to_vec(&proposal).expect("a proposal can be written");
         let json = serde_json::to_string(&proposal).expect("a proposal can be written");
         let valid = Configuration::new(proposal).is_ok();
         prop_assert_eq!(postcard::from_bytes::<Configuration>(&binary).is_ok(), valid);
@@ -493,7 +493,7 @@ proptest! {
     #[test]
     fn damaged_bytes_do_not_panic((regions, spec) in regions_and_spec(), damage in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4), cut in any::<prop::sample::Index>()) {
         let proposal = quorum::Proposal { epoch: quorum::Epoch(3), alpha: 8, system: spec, members: members(&regions) };
-        let mut binary = postcard::to_allocvec(&proposal).expect("a proposal can be written");
+        let mut binary = postcard::to_vec(&proposal).expect("a proposal can be written");
         for (at, byte) in damage {
             let at = at.index(binary.len());
             binary[at] = byte;

@@ -8,9 +8,9 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fuser::{
-    Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, LockOwner, OpenFlags,
-    RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs,
-    ReplyWrite, Request, WriteFlags,
+    Errno, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, LockOwner,
+    Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry,
+    ReplyOpen, ReplyStatfs, ReplyWrite, Request, SecurityContext, SetAttr, WriteFlags,
 };
 
 use crate::disk::{Disk, FsResult, should_execute};
@@ -149,29 +149,13 @@ impl Filesystem for FuseFileSystem {
         }
     }
 
-    fn setattr(
-        &self,
-        _: &Request,
-        ino: INodeNo,
-        mode: Option<u32>,
-        _: Option<u32>,
-        _: Option<u32>,
-        size: Option<u64>,
-        _: Option<fuser::TimeOrNow>,
-        _: Option<fuser::TimeOrNow>,
-        _: Option<std::time::SystemTime>,
-        _: Option<FileHandle>,
-        _: Option<std::time::SystemTime>,
-        _: Option<std::time::SystemTime>,
-        _: Option<std::time::SystemTime>,
-        _: Option<fuser::BsdFileFlags>,
-        reply: ReplyAttr,
-    ) {
+    fn setattr(&self, _: &Request, ino: INodeNo, changes: SetAttr, _: Option<FileHandle>, _: bool, reply: ReplyAttr) {
         let path = self.0.lock().path(ino.0);
+        let SetAttr { mode, size, .. } = changes;
         let change = move |disk: &mut Disk, should_execute: FsResult<bool>| {
             let done = should_execute.and_then(|_| {
                 if let Some(mode) = mode {
-                    disk.set_mode(ino.0, (mode & 0o7777) as u16);
+                    disk.set_mode(ino.0, mode.bits());
                 }
                 if let Some(size) = size {
                     disk.set_size(ino.0, size)?;
@@ -190,11 +174,21 @@ impl Filesystem for FuseFileSystem {
         }
     }
 
-    fn mkdir(&self, _: &Request, parent: INodeNo, name: &OsStr, mode: u32, _: u32, reply: ReplyEntry) {
+    fn mkdir(
+        &self,
+        _: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _: Mode,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         let (path, name) = (self.0.lock().path_of(parent.0, name), name.to_owned());
         self.0.run_op(FsOp::Name, &path, move |disk, should_execute| {
             let made = should_execute
-                .and_then(|_| disk.make(parent.0, &name, (mode & 0o7777) as u16, true))
+                .and_then(|_| disk.make(parent.0, &name, mode.bits(), true))
                 .and_then(|number| attributes(disk, number));
             match made {
                 Ok(attributes) => reply.entry(&CACHE_TTL, &attributes, Generation(0)),
@@ -232,6 +226,7 @@ impl Filesystem for FuseFileSystem {
         new_parent: INodeNo,
         new_name: &OsStr,
         flags: RenameFlags,
+        _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         let path = self.0.lock().path_of(new_parent.0, new_name);
@@ -246,7 +241,7 @@ impl Filesystem for FuseFileSystem {
         });
     }
 
-    fn open(&self, _: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _: &Request, ino: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
         let mut disk = self.0.lock();
         match disk.node(ino.0).map(|_| ()) {
             Ok(()) => {
@@ -257,11 +252,23 @@ impl Filesystem for FuseFileSystem {
         }
     }
 
-    fn create(&self, _: &Request, parent: INodeNo, name: &OsStr, mode: u32, _: u32, _: i32, reply: ReplyCreate) {
+    fn create(
+        &self,
+        _: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _: Mode,
+        _: OpenFlags,
+        _: bool,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyCreate,
+    ) {
         let (path, name) = (self.0.lock().path_of(parent.0, name), name.to_owned());
         self.0.run_op(FsOp::Name, &path, move |disk, should_execute| {
             let made = should_execute
-                .and_then(|_| disk.make(parent.0, &name, (mode & 0o7777) as u16, false))
+                .and_then(|_| disk.make(parent.0, &name, mode.bits(), false))
                 .and_then(|number| attributes(disk, number));
             match made {
                 Ok(attributes) => {
@@ -387,14 +394,16 @@ impl Filesystem for FuseFileSystem {
         _: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
         let path = self.0.lock().path(ino.0);
         self.0.run_op(FsOp::Write, &path, move |disk, should_execute| {
-            let grow = |disk: &mut Disk| match mode {
-                0 if offset + length > attributes(disk, ino.0)?.size => disk.set_size(ino.0, offset + length),
-                _ => Ok(()),
+            let grow = |disk: &mut Disk| {
+                if mode.is_empty() && offset + length > attributes(disk, ino.0)?.size {
+                    disk.set_size(ino.0, offset + length)?;
+                }
+                Ok(())
             };
             empty(reply, should_execute.and_then(|_| grow(disk)));
         });

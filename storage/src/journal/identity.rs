@@ -4,6 +4,8 @@ use paxos::ClusterId;
 use quorum::{Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
+use crate::encoding;
+
 /// The newest journal format. This build reads all earlier formats. It upgrades a journal in format 1 or 2 to format 3
 /// when opening it, and to format 4 when creating the first value log file.
 ///
@@ -65,7 +67,7 @@ impl Identity {
             node: self.node.0,
             incarnation: self.incarnation.0,
         };
-        postcard::to_extend(&stored, format.0.to_le_bytes().to_vec()).expect("writing to a vector does not fail")
+        encoding::append(format.0.to_le_bytes().to_vec(), &stored)
     }
 
     pub(super) fn decode(bytes: &[u8]) -> DecodedIdentity {

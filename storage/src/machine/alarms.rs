@@ -17,6 +17,7 @@ use super::parts::StatePart;
 use super::progress::SharedState;
 use super::reader::Reader;
 use super::reply::Reply;
+use crate::encoding;
 use crate::tables::{TableBatch, Tables, TablesError};
 
 /// The kinds of alarms.
@@ -139,8 +140,8 @@ impl StatePart for AlarmState {
         if self.alarms.0.is_empty() {
             batch.delete(keys::ALARMS);
         } else {
-            let row = postcard::to_extend(&*self.alarms, vec![FORMAT]);
-            batch.put(keys::ALARMS, &row.expect("writing to a vector does not fail"));
+            let row = encoding::append(vec![FORMAT], &*self.alarms);
+            batch.put(keys::ALARMS, &row);
         }
     }
 

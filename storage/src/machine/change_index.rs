@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::mutant::{StorageMutant, mutated};
 use super::reply::Revision;
+use crate::encoding;
 use crate::tables::{CachePolicy, ScanStep, TableBatch, Tables, TablesError};
 
 const PREFIX: &[u8] = b"i/c";
@@ -142,7 +143,7 @@ impl ChangeIndex {
         let covered_from = self.covered_from.load(Ordering::Relaxed);
         let mut changes = changes.peekable();
         while changes.peek().is_some() {
-            let mut row = encode(&RowHeader { covered_from }, Vec::with_capacity(512));
+            let mut row = encoding::append(Vec::with_capacity(512), &RowHeader { covered_from });
             let (mut last_revision, mut last_key): (i64, &[u8]) = (0, &[]);
             while let Some((revision, key, deleted, previous)) = changes.next_if(|_| row.len() < ROW_BYTES) {
                 let ordinal = if revision == position.revision {
@@ -160,17 +161,13 @@ impl ChangeIndex {
                     deleted,
                     previous,
                 };
-                row = encode(&stored, row);
+                row = encoding::append(row, &stored);
                 (last_revision, last_key) = (revision, key);
             }
             batch.put(&position.table_key(), &row);
         }
         position
     }
-}
-
-fn encode(value: &impl Serialize, row: Vec<u8>) -> Vec<u8> {
-    postcard::to_extend(value, row).expect("writing to a vector does not fail")
 }
 
 /// Visits the indexed changes at and after `from` in order, until `visit` breaks. The last ones may belong to revisions

@@ -31,6 +31,7 @@ use super::progress::SharedState;
 use super::rollback::RollbackProgress;
 use super::watch::mutant::{StorageMutant, mutated};
 use super::{keys, tagged};
+use crate::encoding;
 use crate::tables::{LARGE_VALUE_BYTES, TableBatch, Tables, TablesError};
 
 /// Removes compacted versions from the tables. Each call of [`step`](GarbageCollector::step) does a bounded amount of
@@ -133,7 +134,7 @@ struct GcCheckpoint {
 
 impl GcCheckpoint {
     fn encode(&self) -> Vec<u8> {
-        let mut row = postcard::to_extend(self, vec![FORMAT]).expect("writing to a vector does not fail");
+        let mut row = encoding::append(vec![FORMAT], self);
         row.extend((!self.needs_key_scan).then_some(COMPLETE_SUFFIX));
         row
     }

@@ -17,6 +17,7 @@ use super::keys;
 use super::parts::StatePart;
 use super::progress::SharedState;
 use super::reader::Reader;
+use crate::encoding;
 use crate::tables::{TableBatch, Tables, TablesError};
 
 /// The format version, which is the first byte of the row.
@@ -141,7 +142,7 @@ impl StatePart for GoalState {
 }
 
 fn encode(record: Option<&GoalRecord>) -> Vec<u8> {
-    postcard::to_extend(&record, vec![ROW_FORMAT]).expect("writing to a vector does not fail")
+    encoding::append(vec![ROW_FORMAT], &record)
 }
 
 /// Decodes the row. The inner value is `None` after the goal has ended.

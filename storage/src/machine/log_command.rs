@@ -15,6 +15,7 @@ use super::policy::PolicyCommand;
 use super::recovery::RecoveryCommand;
 use super::rollback::RollbackCommand;
 use super::tagged;
+use crate::encoding;
 
 /// The newest command format that this build writes and reads.
 pub const FORMAT: u8 = 9;
@@ -92,10 +93,10 @@ macro_rules! commands {
                 let payload = match self {
                     $(Command::$store(content) => {
                         payload.extend([self.format(), $store_tag]);
-                        postcard::to_extend(content, payload)
+                        encoding::append(payload, content)
                     })+
                 };
-                payload.expect("writing to a vector does not fail").into()
+                payload.into()
             }
 
             pub(super) fn format(&self) -> u8 {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::command::{Range, SortOrder, SortTarget};
 use super::reply::KeyValue;
 use super::view::{KeyValueRef, ReadView};
+use crate::encoding;
 use crate::tables::{Tables, TablesError};
 
 /// Up to this many bytes of unsorted rows are buffered before the rows beyond the limit are dropped.
@@ -53,7 +54,7 @@ impl SortedRun {
             numbers: [kv.create_revision, kv.mod_revision, kv.version, kv.lease],
         };
         let block = std::mem::take(&mut self.open_block);
-        self.open_block = postcard::to_extend(&row, block).expect("writing to a vector does not fail");
+        self.open_block = encoding::append(block, &row);
         self.rows += 1;
         if self.open_block.len() >= BLOCK_BYTES {
             self.end_block();

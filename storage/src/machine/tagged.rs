@@ -3,18 +3,18 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::encoding;
 use crate::tables::{Tables, TablesError};
 
 /// The format version, which is the first byte of a row.
 const ROW_PREFIX: [u8; 1] = [1];
 
 pub(super) fn encode(prefix: &[u8], value: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(value, prefix.to_vec()).expect("writing to a vector does not fail")
+    encoding::append(prefix.to_vec(), value)
 }
 
 pub(super) fn decode<V: DeserializeOwned>(prefix: &[u8], bytes: &[u8]) -> Option<V> {
-    let (value, rest) = postcard::take_from_bytes(bytes.strip_prefix(prefix)?).ok()?;
-    rest.is_empty().then_some(value)
+    postcard::from_bytes_exact(bytes.strip_prefix(prefix)?).ok()
 }
 
 pub(super) fn encode_row(value: &impl Serialize) -> Vec<u8> {

@@ -55,7 +55,7 @@ impl SnapshotHeader {
             compacted: self.progress.compacted,
             estimated_rows: self.estimated_rows,
         };
-        postcard::to_allocvec(&stored).expect("writing to a vector does not fail")
+        postcard::to_vec(&stored).expect("writing to a vector does not fail")
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<SnapshotHeader> {
@@ -112,7 +112,7 @@ impl SnapshotTotals {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("writing to a vector does not fail")
+        postcard::to_vec(self).expect("writing to a vector does not fail")
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<SnapshotTotals> {

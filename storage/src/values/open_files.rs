@@ -36,7 +36,7 @@ impl OpenFiles {
         if let Ok(mut files) = self.0.try_write()
             && !files.contains_key(&number)
             && AVAILABLE
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
                 .is_ok()
         {
             files.insert(number, Arc::clone(&file));

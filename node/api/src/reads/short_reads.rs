@@ -84,7 +84,7 @@ impl ShortReadScheduler {
             // This fails if another thread has already counted down to 0.
             let _ = self
                 .fast_reads_needed
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
         }
     }
 }

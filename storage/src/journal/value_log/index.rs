@@ -70,7 +70,7 @@ impl ValueLogIndex {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("writing to a vector does not fail")
+        postcard::to_vec(self).expect("writing to a vector does not fail")
     }
 
     /// Records a commit that was written to its file.

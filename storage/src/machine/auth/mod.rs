@@ -33,6 +33,7 @@ use super::parts::StatePart;
 use super::progress::SharedState;
 use super::reader::Reader;
 use super::reply::Reply;
+use crate::encoding;
 use crate::tables::{ScanStep, TableBatch, Tables, TablesError};
 
 /// The name of the user with all permissions, and of the role that grants them.
@@ -266,19 +267,18 @@ pub(super) fn decode_row(auth: &mut AuthState, table_key: &[u8], value: &[u8]) -
 fn encode_row(auth: &AuthState, table_key: &[u8]) -> Option<Vec<u8>> {
     let name = |name: &[u8]| String::from_utf8(name.to_vec()).expect("the key was built from a UTF-8 name");
     let bytes = vec![FORMAT];
-    let written = match &table_key[keys::AUTH.len()..] {
-        [] => postcard::to_extend(
+    Some(match &table_key[keys::AUTH.len()..] {
+        [] => encoding::append(
+            bytes,
             &AuthHeader {
                 enabled: auth.enabled,
                 revision: auth.revision,
                 secret: auth.secret.clone(),
             },
-            bytes,
         ),
-        [b'u', user @ ..] => postcard::to_extend(auth.users.get(&name(user))?, bytes),
-        [_, role @ ..] => postcard::to_extend(auth.roles.get(&name(role))?, bytes),
-    };
-    Some(written.expect("writing to a vector does not fail"))
+        [b'u', user @ ..] => encoding::append(bytes, auth.users.get(&name(user))?),
+        [_, role @ ..] => encoding::append(bytes, auth.roles.get(&name(role))?),
+    })
 }
 
 /// Builds an auth row without a state machine. `fill` adds users or roles to an empty `AuthState`, from which the row

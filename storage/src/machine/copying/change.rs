@@ -101,7 +101,7 @@ impl CopyStep {
 
     /// Returns the size of the encoded step, in bytes.
     pub(in crate::machine) fn size(&self) -> usize {
-        postcard::experimental::serialized_size(self).expect("counting bytes does not fail")
+        postcard::serialized_size(self).expect("counting bytes does not fail")
     }
 }
 

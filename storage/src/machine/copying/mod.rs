@@ -35,6 +35,7 @@ use super::parts::StatePart;
 use super::progress::SharedState;
 use super::reader::Reader;
 use super::reply::{Reply, Revision};
+use crate::encoding;
 use crate::tables::{RowFinder, ScanStep, TableBatch, Tables, TablesError};
 
 /// The progress of an import. It stays in the state after the import is complete.
@@ -120,7 +121,7 @@ impl ImportState {
 }
 
 fn encode(copied: &CopyProgress) -> Vec<u8> {
-    postcard::to_extend(copied, vec![FORMAT]).expect("writing to a vector does not fail")
+    encoding::append(vec![FORMAT], copied)
 }
 
 pub(super) fn decode(row: &[u8]) -> Result<CopyProgress, TablesError> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{AdoptedPlacement, Keyspaces, Placement, ReadMode};
+use crate::encoding;
 use crate::machine::apply::StateMachine;
 use crate::machine::format::StateFormat;
 use crate::machine::keys;
@@ -84,20 +85,19 @@ impl KeyspaceState {
     fn encode(&self) -> Vec<u8> {
         let keyspaces = &*self.keyspaces;
         let extended = (keyspaces, keyspaces.reads, keyspaces.write_limit);
-        let row = if self.has_placements {
+        if self.has_placements {
             let rows = keyspaces.catalogue.iter();
             let placements = rows.filter_map(|(name, row)| Some((name, row.placement.as_deref()?)));
             let placements: BTreeMap<&String, &Placement> = placements.collect();
-            postcard::to_extend(
-                &(extended, placements, self.adopted.as_deref()),
+            encoding::append(
                 vec![FORMAT_PLACEMENTS],
+                &(extended, placements, self.adopted.as_deref()),
             )
         } else if self.has_extended_settings() {
-            postcard::to_extend(&extended, vec![FORMAT_EXTENDED])
+            encoding::append(vec![FORMAT_EXTENDED], &extended)
         } else {
-            postcard::to_extend(keyspaces, vec![FORMAT])
-        };
-        row.expect("writing to a vector does not fail")
+            encoding::append(vec![FORMAT], keyspaces)
+        }
     }
 
     fn decode(row: &[u8]) -> Option<KeyspaceState> {

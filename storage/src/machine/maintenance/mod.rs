@@ -29,6 +29,7 @@ use super::parts::StatePart;
 use super::progress::SharedState;
 use super::reader::Reader;
 use super::reply::Reply;
+use crate::encoding;
 use crate::tables::{TableBatch, Tables, TablesError};
 
 /// The list of maintenance permits.
@@ -175,7 +176,7 @@ impl StatePart for PermitState {
 }
 
 fn encode(permits: &MaintenancePermits) -> Vec<u8> {
-    postcard::to_extend(permits, vec![FORMAT]).expect("writing to a vector does not fail")
+    encoding::append(vec![FORMAT], permits)
 }
 
 pub(super) fn decode(row: &[u8]) -> Option<MaintenancePermits> {

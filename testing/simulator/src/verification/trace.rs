@@ -63,12 +63,12 @@ impl Trace {
 /// Returns a fast, non-cryptographic 64-bit digest of `bytes`.
 pub(crate) fn digest(bytes: &[u8]) -> u64 {
     let mut hash = 0x2545_F491_4F6C_DD1D ^ (bytes.len() as u64);
-    let mut chunks = bytes.chunks_exact(8);
-    for chunk in &mut chunks {
-        let word = u64::from_le_bytes(chunk.try_into().expect("chunks_exact gives eight bytes"));
+    let (chunks, rest) = bytes.as_chunks();
+    for chunk in chunks {
+        let word = u64::from_le_bytes(*chunk);
         hash = (hash ^ word).wrapping_mul(0xA076_1D64_78BD_642F).rotate_left(31);
     }
-    for byte in chunks.remainder() {
+    for byte in rest {
         hash = (hash ^ u64::from(*byte))
             .wrapping_mul(0xA076_1D64_78BD_642F)
             .rotate_left(31);

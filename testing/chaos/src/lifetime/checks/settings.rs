@@ -36,7 +36,7 @@ fn compare<T: Debug + PartialEq>(what: &str, intended: &mut Option<T>, actual: T
             format!("{what} is {actual:?} instead of {intended:?}")
         }),
         None => {
-            *intended = Some(actual).filter(|_| !is_provisional);
+            *intended = (!is_provisional).then_some(actual);
             Ok(())
         }
     }
