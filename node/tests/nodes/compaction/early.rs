@@ -64,12 +64,14 @@ async fn a_keyspace_at_its_size_limit_drops_old_history_and_accepts_writes_again
     as_root("get status --keys-only --rev 2").expect("the last minutes stay, even at the limit");
 
     cluster.members[0].stop();
-    age_revision(&cluster.members[0].data().join("keyspaces/1"), last / 4);
+    // The last 6 MiB are more than the compaction aims to keep.
+    let aged = last - 48;
+    age_revision(&cluster.members[0].data().join("keyspaces/1"), aged);
     cluster.members[0].start(false);
     cluster.until("writes resume", async || as_root("put k v").ok()).await;
     let error = as_root("get status --keys-only --rev 2").expect_err("the oldest history is gone");
     assert!(error.contains("has been compacted"), "{error}");
-    as_root(&format!("get status --keys-only --rev {}", last / 4)).expect("the last minutes stay");
+    as_root(&format!("get status --keys-only --rev {aged}")).expect("the last minutes stay");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

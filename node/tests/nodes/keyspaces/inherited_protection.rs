@@ -148,7 +148,9 @@ async fn a_file_without_a_login_needs_a_decision_in_another_cluster_that_accepts
     let old = start(1, "").await;
     run_all(&old, &["snapshot save open.snap --keyspace default"]).await;
     enable_auth(channel(&old.members[0], "default")).await;
-    run_all(&old, &["snapshot save login.snap --keyspace default"]).await;
+    let client_port = old.members[0].endpoint();
+    let save = format!("snapshot save login.snap --endpoints {client_port} --user root:secret");
+    run_all(&old, &[&save]).await;
 
     let new = Cluster::prepare_as("other", 1, "majority");
     let restore = |file: &str, directory: &str| {

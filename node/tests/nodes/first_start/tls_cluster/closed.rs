@@ -47,7 +47,9 @@ impl Shop {
     /// The accepted client shows that the node works.
     fn assert_rejects(&self, index: usize, client: Option<&str>) {
         self.await_success(index, ROOT, "put k v");
-        assert!(!self.etcdctl_as(index, client, "put k v"), "{client:?}");
+        // etcdctl repeats a rejected handshake until its timeout.
+        let put = "--dial-timeout=5s --command-timeout=5s put k v";
+        assert!(!self.etcdctl_as(index, client, put), "{client:?}");
     }
 
     fn add_and_start_node(&mut self) -> Process {
