@@ -375,6 +375,7 @@ fn describe_entry(name: &str) -> &'static str {
         "tenants.txt" => "the keyspaces that have had their own client CA",
         "keyspaces" => "the other keyspaces",
         "promotion" => "marks a learner that is to be promoted automatically",
+        "bootstrap-permit" => "marks an empty disk that `synod bootstrap` has prepared",
         "CLOCK" => "records that the node's clock rate differed from its leader's",
         "LEASE-DURATION" => "the longest leader lease that may still be granted",
         "REVISION-AGES" => "the ages of revisions, for compaction by age",

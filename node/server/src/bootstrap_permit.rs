@@ -13,12 +13,12 @@ fn content(settings: &Settings) -> String {
     format!("node {} of {}\n", settings.node, settings.cluster)
 }
 
-pub(super) fn exists(settings: &Settings) -> io::Result<bool> {
+pub(crate) fn exists(settings: &Settings) -> io::Result<bool> {
     let found = optional(fs::read(settings.data_dir.join(Store::BOOTSTRAP_PERMIT)))?;
     Ok(found.is_some_and(|found| found == content(settings).as_bytes()))
 }
 
-pub(super) fn write(settings: &Settings) -> io::Result<()> {
+pub(crate) fn write(settings: &Settings) -> io::Result<()> {
     let dir = &settings.data_dir;
     Store::create_directory(dir)?;
     let mut file = File::create(dir.join(Store::BOOTSTRAP_PERMIT))?;

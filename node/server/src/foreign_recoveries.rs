@@ -34,7 +34,7 @@ impl Responses {
 
 impl ForeignRecoveries {
     /// Records that `peer` has responded at `address` with this recovery.
-    pub(super) fn record(&self, recovery: u64, peer: NodeId, address: &str, now: Instant) {
+    pub(crate) fn record(&self, recovery: u64, peer: NodeId, address: &str, now: Instant) {
         let mut all = self.0.lock();
         all.retain(|_, responses| responses.is_recent(now));
         let responses = all.entry(recovery).or_insert(Responses {
@@ -55,7 +55,7 @@ impl ForeignRecoveries {
     }
 
     /// Forgets a recovery that has turned out to apply.
-    pub(super) fn forget(&self, recovery: u64) {
+    pub(crate) fn forget(&self, recovery: u64) {
         self.0.lock().remove(&recovery);
     }
 

@@ -13,6 +13,7 @@ pub mod admin;
 mod advertise;
 mod audit;
 mod bootstrap;
+mod bootstrap_permit;
 mod call_access;
 mod call_server;
 mod calls;
@@ -21,6 +22,7 @@ mod cluster_logs;
 mod comparison;
 pub mod diagnostics;
 pub mod directory;
+mod foreign_recoveries;
 pub mod group;
 pub mod http;
 pub mod keyspaces;
@@ -34,6 +36,7 @@ mod peer_port;
 mod recovery;
 mod recovery_state;
 mod revoked_nodes;
+mod seeds;
 mod self_join;
 mod serving_check;
 mod stop;
@@ -77,7 +80,8 @@ pub struct StartOptions {
 pub fn run(mut settings: Settings, start: StartOptions) -> Result<(), FatalError> {
     let stop_signal = stop::listen(start.exit_with_stdin).map_err(during("cannot listen for signals"))?;
     let was_fenced = recovery::fenced::wait_if_fenced(&mut settings)?;
-    let bootstrap = !was_fenced && self_join::joiner::join_if_empty(&mut settings, &start)?;
+    let bootstrap =
+        !was_fenced && self_join::joiner::join_if_empty(&mut settings, &start, listeners::BOOTSTRAP_ROUTES)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(worker_threads())
         .enable_all()

@@ -22,6 +22,7 @@ use transport::Transport;
 use crate::address_warning::AddressWarning;
 use crate::admin::keyspaces::KeyspaceAdmin;
 use crate::admin::revocations::RevocationAdmin;
+use crate::bootstrap::BootstrapRoutes;
 use crate::certificates::loaded::CertificateSources;
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::{AdminState, DrillRecord, Observer, OpenKeyspace, OtherKeyspaces};
@@ -33,6 +34,9 @@ use crate::recovery::RecoveryService;
 use crate::recovery_state::RecoveryState;
 use crate::serving_check::{ServingCheck, client_ca};
 use crate::{call_server, self_join};
+
+/// The routes of the admin port while the node waits for `synod bootstrap`.
+pub(super) const BOOTSTRAP_ROUTES: BootstrapRoutes = http::bootstrap::routes;
 
 /// The listening sockets of a node. They are bound before the node sends any message.
 pub(super) struct BoundPorts {

@@ -19,7 +19,7 @@ use transport::Transport;
 
 use crate::calls::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::calls::{CallRequest, CallResponse};
-use crate::recovery::foreign::ForeignRecoveries;
+use crate::foreign_recoveries::ForeignRecoveries;
 
 /// The state that the recovery and all groups of a node share.
 pub(crate) struct RecoveryState {

@@ -26,7 +26,7 @@ pub(crate) struct Seeds {
 }
 
 impl Seeds {
-    pub(super) fn new(settings: &Settings, transport: Transport) -> Seeds {
+    pub(crate) fn new(settings: &Settings, transport: Transport) -> Seeds {
         let seeds = settings.seeds().into_iter();
         Seeds {
             configured: seeds.map(|(node, address)| PeerAddress { node, address }).collect(),
@@ -44,7 +44,7 @@ impl Seeds {
     }
 
     /// Returns the peers that have just connected to this node, and are not configured seeds.
-    pub(super) fn inbound(&self) -> Vec<PeerAddress> {
+    pub(crate) fn inbound(&self) -> Vec<PeerAddress> {
         let inbound = self.transport.inbound_peers().into_iter();
         inbound.filter(|peer| !self.is_configured(peer)).collect()
     }
@@ -55,7 +55,7 @@ impl Seeds {
     }
 
     /// Returns the peers that may be asked for admission now.
-    pub(super) fn for_admission(&self) -> Vec<PeerAddress> {
+    pub(crate) fn for_admission(&self) -> Vec<PeerAddress> {
         if self.configured.is_empty() || self.silent_since.elapsed() >= SILENCE_TIMEOUT {
             self.all()
         } else {
@@ -64,7 +64,7 @@ impl Seeds {
     }
 
     /// Records the last response of `peer` in a round.
-    pub(super) fn record<R>(&mut self, peer: &PeerAddress, response: &Result<R, CallError>) {
+    pub(crate) fn record<R>(&mut self, peer: &PeerAddress, response: &Result<R, CallError>) {
         let is_useless =
             |error: &CallError| !error.is_response() || error.is_starting() || matches!(error, CallError::Removed);
         let is_silent = response.as_ref().is_err_and(is_useless);

@@ -1,15 +1,12 @@
 //! The peer port and the admin port of a node that runs no log yet: it waits to bootstrap or to join, or it is fenced.
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use admin_api::FailureBody;
 use api::DefaultKeyspaceResolver;
 use api::listen::{self, AcceptedConnection, Port, PortTls};
-use axum::extract::{ConnectInfo, State};
-use axum::http::request::Parts;
+use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
@@ -22,7 +19,6 @@ use tokio::time::timeout;
 use tonic::codegen::Service as _;
 use transport::Transport;
 
-use crate::bootstrap::Coordinator;
 use crate::certificates::renewal;
 use crate::group::FrameRouter;
 use crate::peer_port;
@@ -85,7 +81,7 @@ enum Awaited {
     /// Peers must confirm a start with `--bootstrap`.
     Confirmation,
     /// An administrator must run `synod bootstrap`, unless the cluster turns out to exist.
-    Bootstrap(Coordinator),
+    Bootstrap(Router),
     /// The node is fenced.
     Readmission,
 }
@@ -101,9 +97,9 @@ impl WaitingPage {
         self.show(reason, Awaited::Confirmation);
     }
 
-    /// Shows that the node waits for `synod bootstrap`, and passes that command's requests to `coordinator`.
-    pub(crate) fn report_awaiting_bootstrap(&self, reason: String, coordinator: Coordinator) {
-        self.show(reason, Awaited::Bootstrap(coordinator));
+    /// Shows that the node waits for `synod bootstrap`, and passes that command's requests to `routes`.
+    pub(crate) fn report_awaiting_bootstrap(&self, reason: String, routes: Router) {
+        self.show(reason, Awaited::Bootstrap(routes));
     }
 
     /// Shows that the node is fenced.
@@ -123,8 +119,7 @@ impl WaitingPage {
             Ok(port) => port,
             Err(error) => return error,
         };
-        let state = (self.clone(), settings.admin_token_file.clone());
-        let router: Router = Router::new().fallback(respond).with_state(state);
+        let router: Router = Router::new().fallback(respond).with_state(self.clone());
         let serve = move |connection: AcceptedConnection| {
             let router = router.clone();
             listen::http::serve(
@@ -150,21 +145,15 @@ fn bind_admin_port(settings: &Settings) -> Result<Port, FatalError> {
     Ok(Port { tls, ..listener.into() })
 }
 
-async fn respond(
-    State((page, token_file)): State<(WaitingPage, Option<PathBuf>)>,
-    ConnectInfo(peer): ConnectInfo<SocketAddr>,
-    request: Parts,
-) -> Response {
+async fn respond(State(page): State<WaitingPage>, request: Request) -> Response {
     let notice = page.0.borrow().clone();
     let Notice { reason, awaited } = notice.expect("the port opens after the first notice");
-    let is_bootstrap = request.method == Method::POST && request.uri.path() == admin_api::bootstrap::PATH;
+    let is_bootstrap = request.method() == Method::POST && request.uri().path() == admin_api::bootstrap::PATH;
     match awaited {
         // These waits end only through an administrator. In the others `/livez` fails, so that Kubernetes restarts the
         // node, which then reads corrected settings.
-        Awaited::Bootstrap(_) | Awaited::Readmission if request.uri.path() == "/livez" => "ok\n".into_response(),
-        Awaited::Bootstrap(coordinator) if is_bootstrap => {
-            crate::http::bootstrap::create(&coordinator, token_file.as_deref(), peer, &request.headers).await
-        }
+        Awaited::Bootstrap(_) | Awaited::Readmission if request.uri().path() == "/livez" => "ok\n".into_response(),
+        Awaited::Bootstrap(mut routes) if is_bootstrap => routes.call(request).await.into_response(),
         Awaited::Admission | Awaited::Readmission if is_bootstrap => {
             let reason = format!("this node belongs to an existing cluster, and cannot create one: {reason}");
             (StatusCode::CONFLICT, Json(FailureBody::refused(&reason, false))).into_response()

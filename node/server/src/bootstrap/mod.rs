@@ -8,11 +8,9 @@
 //! From then on the members need no administrator: each creates its store when [`control::join`] allows it (A15).
 //!
 //! * [`coordinator`]: serves the administrator's request
-//! * [`permit`]: the file that marks a prepared disk
 //! * [`survey`]: asks the peers about their disks
 
 mod coordinator;
-pub(crate) mod permit;
 mod survey;
 
 use std::cell::Cell;
@@ -20,6 +18,7 @@ use std::convert::Infallible;
 use std::io;
 use std::time::{Duration, Instant};
 
+use axum::Router;
 use base::audit::{Actor, Event, Outcome};
 use base::failure::{FatalError, during};
 use control::join::EmptyDiskStep;
@@ -31,8 +30,9 @@ use tracing::{info, warn};
 use transport::{IncomingCall, Transport};
 
 use crate::audit::AuditLog;
+use crate::bootstrap_permit as permit;
 use crate::calls::{self, CallClient, CallRequest, CallResponse};
-use crate::self_join::Seeds;
+use crate::seeds::Seeds;
 use crate::waiting::WaitingPage;
 pub(crate) use coordinator::{BootstrapError, Coordinator};
 use survey::Survey;
@@ -48,6 +48,9 @@ const DISCOVERY_TIME: Duration = Duration::from_secs(3);
 
 /// Further requests to prepare the disk are declined.
 const MAX_QUEUED_REQUESTS: usize = 8;
+
+/// Builds the routes that pass an administrator's request to the coordinator.
+pub(crate) type BootstrapRoutes = fn(&Settings, Coordinator) -> Router;
 
 /// How the wait has ended.
 pub(crate) enum WaitOutcome {
@@ -96,6 +99,7 @@ pub(crate) async fn wait(
     transport: &Transport,
     seeds: &Seeds,
     page: &WaitingPage,
+    routes: BootstrapRoutes,
 ) -> Result<WaitOutcome, FatalError> {
     let _audit_log = AuditLog::start_without_data(settings).map_err(during("cannot start the audit log"))?;
     let (sender, requests) = mpsc::channel(MAX_QUEUED_REQUESTS);
@@ -108,7 +112,7 @@ pub(crate) async fn wait(
         is_prepared: Cell::new(is_prepared),
     };
 
-    let report = |reason| page.report_awaiting_bootstrap(reason, coordinator.clone());
+    let report = |reason| page.report_awaiting_bootstrap(reason, routes(settings, coordinator.clone()));
     let outcome = tokio::select! {
         outcome = member.poll_until_decided(seeds, requests, report) => outcome,
         never = member.serve_calls(transport.accept_calls(), &preparer) => match never {},

@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use transport::PeerAddress;
 
 use crate::calls::{self, CallClient, CallError};
-use crate::self_join::Seeds;
+use crate::seeds::Seeds;
 
 /// The result of a round.
 pub(super) struct Survey {

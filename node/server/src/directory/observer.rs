@@ -19,8 +19,8 @@ use transport::{Link, PeerAddress};
 use super::{AdminState, KeyspaceDirectory};
 use crate::calls::reports::{TlsReports, ZoneReports};
 use crate::calls::{self, Call, CallClient, ask_replicas};
+use crate::foreign_recoveries::ForeignRecoveries;
 use crate::links::to_reports;
-use crate::recovery::foreign::ForeignRecoveries;
 
 /// The timeout for all rounds of calls together.
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(2);

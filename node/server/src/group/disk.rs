@@ -89,7 +89,7 @@ pub(crate) fn open(
         .map_err(during("cannot store the initial configuration in the data directory"))?;
     if settings.keyspace.is_none() {
         // A15: the permit must not outlast the first promise.
-        crate::bootstrap::permit::remove(dir).map_err(during("cannot remove the bootstrap permit"))?;
+        crate::bootstrap_permit::remove(dir).map_err(during("cannot remove the bootstrap permit"))?;
     }
     let newest = store.recovered.configurations.as_ref().map(Configurations::newest);
     if let Some(remark) = settings.ignored_configuration_warning(newest) {

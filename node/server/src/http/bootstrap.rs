@@ -1,14 +1,17 @@
 //! `POST /v1/bootstrap`: creates the cluster. Only a node that waits with an empty disk acts on it.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::PathBuf;
 
 use admin_api::FailureBody;
-use admin_api::bootstrap::BootstrapResponse;
+use admin_api::bootstrap::{BootstrapResponse, PATH};
+use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use axum::{Extension, Json};
+use axum::routing::post;
+use axum::{Extension, Json, Router};
 use base::audit::{Actor, Event, Outcome};
+use settings::Settings;
 use storage::machine::AdminRole;
 
 use super::admin_auth::{self, Credentials};
@@ -25,15 +28,21 @@ pub(super) async fn report_existing(Extension(audit): Extension<AuditEntry>) -> 
     Json(BootstrapResponse { created: false })
 }
 
-/// Authorizes, executes and audits the request at a node without data.
-pub(crate) async fn create(
-    coordinator: &Coordinator,
-    token_file: Option<&Path>,
-    peer: SocketAddr,
-    headers: &HeaderMap,
+/// Returns the routes of a node without data.
+pub(crate) fn routes(settings: &Settings, coordinator: Coordinator) -> Router {
+    let state = (coordinator, settings.admin_token_file.clone());
+    Router::new().route(PATH, post(create)).with_state(state)
+}
+
+/// Authorizes, executes and audits the request.
+async fn create(
+    State((coordinator, token_file)): State<(Coordinator, Option<PathBuf>)>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    headers: HeaderMap,
 ) -> Response {
+    let credentials = Credentials::of(peer.ip(), &headers);
     let begin_audit = |actor| AuditEntry::new(Event::new(ACTION, &actor));
-    let caller = match admin_auth::authenticate_without_state(token_file, &Credentials::of(peer.ip(), headers)) {
+    let caller = match admin_auth::authenticate_without_state(token_file.as_deref(), &credentials) {
         Ok(caller) => caller,
         Err(error) => return deny(&begin_audit(Actor::anonymous(Some(peer))), error),
     };

@@ -6,7 +6,6 @@
 //! | `survivor`, `probe`, `replicas` | every survivor | probes the lost nodes, reports on journals, and writes to them |
 //! | `changes` | a replica of each keyspace | makes the ordinary changes after a recovery and in a rejoin |
 //! | `monitor` | every node | learns of recoveries that it has missed |
-//! | `foreign` | every node | reports the recoveries that it ignores |
 //! | `fenced` | a lost node that has returned | sets its data aside, and waits |
 //! | `rejoin`, `readmission` | the node that gets `synod recover --rejoin` | readmits nodes, and undoes the changes |
 //! | `space` | every survivor, and a node that rejoins | measures the disk space |
@@ -20,7 +19,6 @@ pub(crate) mod fenced;
 mod fenced_data;
 mod fenced_deletion;
 mod fenced_reports;
-pub(crate) mod foreign;
 pub(crate) mod monitor;
 mod probe;
 mod readmission;

@@ -19,8 +19,8 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 use transport::IncomingCall;
 
-use super::seeds::Seeds;
 use crate::calls::{self, CallClient, CallRequest, CallResponse};
+use crate::seeds::Seeds;
 use crate::waiting::WaitingPage;
 
 /// Pause between two rounds of calls.

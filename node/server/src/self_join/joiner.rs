@@ -15,14 +15,14 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 use transport::Transport;
 
-use super::seeds::Seeds;
 use super::{bootstrap, marker, promotion, used_document};
-use crate::bootstrap::WaitOutcome;
+use crate::bootstrap::{BootstrapRoutes, WaitOutcome};
 use crate::calls::{self, CallClient, CallError, JoinGrant};
 use crate::group::disk::{check_access, directory_status};
 use crate::group::options::identity;
+use crate::seeds::Seeds;
 use crate::waiting::{WaitingPage, with_transport};
-use crate::{StartOptions, options};
+use crate::{StartOptions, bootstrap_permit, options};
 
 /// How long the node tries to join before it exits. Its supervisor then shows the error, and restarts it with the
 /// current settings.
@@ -78,12 +78,14 @@ enum DirectoryError {
 /// An initial member first waits until the cluster exists, or is created with it. Returns the new value of
 /// [`StartOptions::bootstrap`], which is false after a self-join. A join document takes precedence, and is checked with
 /// the peers.
-pub(crate) fn join_if_empty(settings: &mut Settings, start: &StartOptions) -> Result<bool, FatalError> {
+pub(crate) fn join_if_empty(
+    settings: &mut Settings,
+    start: &StartOptions,
+    routes: BootstrapRoutes,
+) -> Result<bool, FatalError> {
     let may_bootstrap = start.bootstrap;
-    let is_empty = matches!(
-        directory_status(&settings.data_dir)?,
-        DirectoryStatus::Nothing | DirectoryStatus::HalfMade
-    );
+    let found = directory_status(&settings.data_dir)?;
+    let is_empty = matches!(found, DirectoryStatus::Nothing | DirectoryStatus::HalfMade);
     if is_empty && let Some(document) = &settings.join_document {
         with_transport(settings, async |transport, waiting| {
             used_document::check(settings, transport, waiting, document, start.trust_join_document).await
@@ -91,9 +93,16 @@ pub(crate) fn join_if_empty(settings: &mut Settings, start: &StartOptions) -> Re
         return Ok(may_bootstrap);
     }
     let Some(self_join) = settings.self_join.clone().filter(|_| is_empty) else {
-        let must_wait = is_empty && !may_bootstrap && settings.introduced.is_none();
+        // An incomplete directory without a permit is from an interrupted restore, which the start reports.
+        let is_new = match found {
+            DirectoryStatus::HalfMade => {
+                bootstrap_permit::exists(settings).map_err(during("cannot read the permit"))?
+            }
+            _ => is_empty,
+        };
+        let must_wait = is_new && !may_bootstrap && settings.introduced.is_none();
         return if must_wait {
-            wait_without_self_join(settings)
+            wait_without_self_join(settings, routes)
         } else {
             Ok(may_bootstrap)
         };
@@ -106,7 +115,7 @@ pub(crate) fn join_if_empty(settings: &mut Settings, start: &StartOptions) -> Re
     }
     check_writable(&settings.data_dir).map_err(during("cannot create the data directory"))?;
     let admission = with_transport(settings, async |transport, waiting| {
-        join_or_bootstrap(settings, transport, waiting, self_join.newcomer, may_bootstrap).await
+        join_or_bootstrap(settings, transport, waiting, self_join.newcomer, may_bootstrap, routes).await
     });
     let Some(admission) = admission? else { return Ok(true) };
     let checked = |proposal| Configuration::new(proposal).map_err(during("invalid response from a peer"));
@@ -118,12 +127,12 @@ pub(crate) fn join_if_empty(settings: &mut Settings, start: &StartOptions) -> Re
 }
 
 /// Returns whether this node bootstraps. If not, it cannot start.
-fn wait_without_self_join(settings: &Settings) -> Result<bool, FatalError> {
+fn wait_without_self_join(settings: &Settings, routes: BootstrapRoutes) -> Result<bool, FatalError> {
     check_access(&settings.data_dir)?;
     check_writable(&settings.data_dir).map_err(during("cannot create the data directory"))?;
     let outcome = with_transport(settings, async |transport, waiting| {
         let seeds = Seeds::new(settings, transport.clone());
-        crate::bootstrap::wait(settings, transport, &seeds, waiting).await
+        crate::bootstrap::wait(settings, transport, &seeds, waiting, routes).await
     })?;
     Ok(matches!(outcome, WaitOutcome::Create))
 }
@@ -136,6 +145,7 @@ async fn join_or_bootstrap(
     waiting: &WaitingPage,
     newcomer: Option<Member>,
     may_bootstrap: bool,
+    routes: BootstrapRoutes,
 ) -> Result<Option<JoinGrant>, FatalError> {
     let (caller, initial) = (CallClient::new(settings, transport.clone()), settings.member().cloned());
     let mut seeds = Seeds::new(settings, transport.clone());
@@ -145,7 +155,7 @@ async fn join_or_bootstrap(
             return Ok(None);
         }
     } else if initial.is_some()
-        && let WaitOutcome::Create = crate::bootstrap::wait(settings, transport, &seeds, waiting).await?
+        && let WaitOutcome::Create = crate::bootstrap::wait(settings, transport, &seeds, waiting, routes).await?
     {
         return Ok(None);
     }

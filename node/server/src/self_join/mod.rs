@@ -1,6 +1,6 @@
 //! # Self-join: a node with an empty disk gets its identity from the cluster
 //!
-//! With `self_join.role`, a node that starts on an empty disk [calls](crate::calls) its [`seeds`],
+//! With `self_join.role`, a node that starts on an empty disk [calls](crate::calls) its [seeds](crate::seeds),
 //! authenticated only by its certificate. One of them does what `synod member replace` or `add` would do, and
 //! responds with the content of a join document.
 //!
@@ -29,7 +29,6 @@ mod join_handler;
 pub(crate) mod joiner;
 mod marker;
 mod promotion;
-mod seeds;
 mod used_document;
 
 use std::sync::Arc;
@@ -45,7 +44,6 @@ use crate::directory::OtherKeyspaces;
 pub(crate) use audit::record_change;
 pub(crate) use join_handler::JoinHandler;
 pub(crate) use marker::report_votes;
-pub(crate) use seeds::Seeds;
 
 /// If self-join is enabled, starts the task that promotes this node to a voter, and returns the handler for other
 /// nodes' join requests. Must be called within the tokio runtime.
