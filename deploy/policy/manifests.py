@@ -40,7 +40,7 @@ def golden(topology, region):
 def restore_pod(index: int, image: str) -> dict:
     """The pod that restores a backup for the pod with this index, as in docs/reference/behaviour/restore.md."""
     now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    text = (DEPLOY / "restore" / "pod.yaml").read_text().replace("RESTORE_TIME", now).replace("# - --no-auth", "- --no-auth")
+    text = (DEPLOY / "restore" / "pod.yaml").read_text().replace("RESTORE_TIME", now)
     return yaml.safe_load(text.replace("INDEX", str(index)).replace("IMAGE", image))
 
 

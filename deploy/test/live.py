@@ -300,6 +300,7 @@ class Trial:
             environment = pod.region.environment(pod.index, container=container)
             words = {"/restore/backup.snap": str(newest), "/etc/synod/settings/synod.toml": str(settings)}
             line = [self.synod, *(manifests.expand(argument, environment) for argument in container["args"]), "--output=json"]
+            line.append("--no-auth")  # The manual adds this for topologies that accept every client.
             for word, meaning in words.items():
                 line = [argument.replace(word, meaning) for argument in line]
             done = subprocess.run(line, capture_output=True, text=True, check=False, env=environment)
