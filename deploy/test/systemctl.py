@@ -70,11 +70,11 @@ class Service:
         """The process of the service, if it runs."""
         try:
             number = int(self.pid.read_text())
-            os.kill(number, 0)
+            stat = Path(f"/proc/{number}/stat").read_text()
         except (OSError, ValueError):
             return None
         # An exited process remains a zombie until its parent reaps it.
-        return None if ") Z " in Path(f"/proc/{number}/stat").read_text() else number
+        return None if ") Z " in stat else number
 
     def load_credentials(self) -> None:
         """Creates credential copies that only the service may read. Files of a directory get its name as a prefix, with _ for every /."""
