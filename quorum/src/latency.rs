@@ -7,8 +7,6 @@ use alloc::vec::Vec;
 
 use crate::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem};
 
-pub use crate::deprecated::in_latency::*;
-
 /// Returns the time in which the fastest quorum of `phase` responds to member `from`: the minimum over all quorums of
 /// the longest round trip to a member. A commit waits for phase 2, an election for phase 1.
 ///

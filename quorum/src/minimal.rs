@@ -9,8 +9,6 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::fmt;
 
-pub use crate::deprecated::in_minimal::*;
-
 /// There are more sets than the caller's limit.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub struct TooManySetsError {

@@ -13,8 +13,6 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 
-pub use crate::deprecated::in_resilience::*;
-
 /// A kind of group whose members fail together.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash, Debug)]
 pub enum FailureDomain {

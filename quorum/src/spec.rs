@@ -70,10 +70,10 @@ pub enum SystemSpec {
 }
 
 impl SystemSpec {
-    /// Returns whether builds before wire version 6 can read this system. Those builds support only counts, zones and
-    /// grids, and stop when they find another kind in the log.
+    /// Returns whether this is a count, zone or grid system, which a few numbers describe. Among equally good systems,
+    /// the planner prefers these to weights and rules.
     #[must_use]
-    pub fn is_legacy_compatible(&self) -> bool {
+    pub fn is_simple(&self) -> bool {
         !matches!(self, SystemSpec::Rules { .. } | SystemSpec::Weighted { .. })
     }
 }

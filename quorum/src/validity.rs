@@ -19,8 +19,6 @@ use crate::rule::total_weight;
 use crate::{NodeSet, Rule};
 use alloc::vec::Vec;
 
-pub use crate::deprecated::in_validity::*;
-
 /// Whether the quorums of two rules intersect.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub enum Intersection {

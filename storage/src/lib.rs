@@ -37,7 +37,6 @@
 mod background;
 #[cfg(feature = "rocks")]
 mod cursor;
-mod deprecated;
 mod encoding;
 pub mod files;
 #[cfg(feature = "rocks")]
@@ -71,6 +70,3 @@ pub use inspect::{DiskHealth, ExtraEntry, InspectError, Inspection, InspectionPr
 pub use recovered_disk::{RecoveredDisk, RecoveredDiskError};
 #[cfg(feature = "rocks")]
 pub use store::{DirectoryStatus, Store, StoreError, StoreSettings};
-
-#[cfg(feature = "rocks")]
-pub use deprecated::root::*;

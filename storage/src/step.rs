@@ -6,8 +6,6 @@
 
 use std::sync::OnceLock;
 
-pub use crate::deprecated::step::*;
-
 /// A point between two changes on the disk.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum CrashPoint {

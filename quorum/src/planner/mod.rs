@@ -30,8 +30,6 @@ pub use load::{NodeCapacity, capacity};
 pub use outage::{OutageReport, outage};
 pub use request::{ClientShare, FailureCounts, PlanRequest};
 
-pub use crate::deprecated::in_planner::*;
-
 use crate::resilience::FailureDomain;
 use crate::{Configuration, NodeSet, Proposal, QuorumSystem, SystemSpec};
 use alloc::format;

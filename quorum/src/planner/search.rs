@@ -137,7 +137,7 @@ impl<'a> PlanSearch<'a> {
             return;
         }
         let class = match candidate {
-            CandidateSystem::Named(configuration) if configuration.spec().is_legacy_compatible() => 0,
+            CandidateSystem::Named(configuration) if configuration.spec().is_simple() => 0,
             CandidateSystem::Named(_) => 1,
             CandidateSystem::Shaped(_) => 2,
         };

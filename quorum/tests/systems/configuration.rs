@@ -383,7 +383,7 @@ fn released_systems_keep_their_text_encoding_and_fingerprint() {
     ] {
         let configuration = configuration(&regions, spec);
         assert_eq!(configuration.spec().to_string(), spec);
-        assert!(configuration.spec().is_legacy_compatible());
+        assert!(configuration.spec().is_simple());
         assert_eq!(configuration.fingerprint(), fingerprint, "{spec}");
         let bytes = postcard::to_vec(&configuration).expect("a configuration can be written");
         let fnv = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);

@@ -8,7 +8,6 @@ mod change;
 mod checked;
 mod clauses;
 mod configuration;
-mod deprecated;
 mod goal;
 mod home;
 mod planner;

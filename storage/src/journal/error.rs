@@ -24,7 +24,6 @@ pub enum JournalError {
 
 /// The submitted writes were not queued.
 #[derive(Clone, PartialEq, Debug, Error)]
-#[non_exhaustive]
 pub enum AppendError {
     /// Too many writes wait for the disk.
     #[error(

@@ -55,7 +55,6 @@ pub use identity::{FORMAT, Identity};
 pub use inspect::JournalReport;
 pub use metrics::{SyncStats, SyncTotals};
 
-pub use crate::deprecated::journal::*;
 pub(crate) use inspect::JournalView;
 
 use std::ops::ControlFlow;

@@ -29,7 +29,6 @@ use crate::tables::{TableBatch, Tables, TablesError};
 /// The order of the variants is part of the encoding.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum AdminRole {
     /// May make requests that change nothing, such as dry runs.
     Viewer,
@@ -115,7 +114,6 @@ impl NodeRevocation {
 
 /// The tokens and the revocations.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct AccessRecords {
     /// The tokens by name. A revoked token is removed.
     pub tokens: BTreeMap<String, TokenRecord>,
@@ -162,7 +160,6 @@ impl AccessRecords {
 ///
 /// The order of the variants is part of the encoding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum AccessCommand {
     /// Adds a token, unless its name is taken or there are too many.
     CreateToken {

@@ -81,7 +81,6 @@ pub struct SystemChange {
 ///
 /// The order of the variants is part of the encoding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum GoalCommand {
     /// Sets the goal.
     Set {

@@ -34,7 +34,6 @@ macro_rules! commands {
     ) => {
         /// Any command in the log.
         #[derive(Clone, PartialEq, Eq, Debug)]
-        #[non_exhaustive]
         pub enum LogCommand {
             /// A command that authentication, alarms and imports may reject, such as a client's write.
             Store(Command),

@@ -151,5 +151,3 @@ pub use sessions::is_session;
 pub use state_row::{KeyVersion, StateRow, progress_row};
 pub use validate::{RequestLimits, validate, validate_range, validate_txn};
 pub use view::{KeyValueRef, StillWanted};
-
-pub use crate::deprecated::machine::*;

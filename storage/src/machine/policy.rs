@@ -42,7 +42,6 @@ impl ClientCaRequirement {
 
 /// The restrictions on the clients of a keyspace.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct KeyspacePolicy {
     /// The requirement of an own client CA.
     pub client_ca: ClientCaRequirement,
@@ -88,7 +87,6 @@ impl KeyspacePolicy {
 ///
 /// The order of the variants is part of the encoding.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum PolicyCommand {
     /// Sets or removes the size limit.
     LimitSize(Option<NonZeroU64>),

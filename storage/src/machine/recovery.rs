@@ -24,7 +24,6 @@ const PROCESS_NUMBER: u64 = 1;
 ///
 /// The order of the variants is part of the encoding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum RecoveryCommand {
     /// The log has every acknowledged write, so nothing changes.
     NoLoss,
@@ -75,7 +74,6 @@ impl RecoveryCommand {
 
 /// What one log has recorded about others. A recovery that may lose entries must move those logs past these values.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LogReferences {
     /// S4: the epoch of `default` that a keyspace has followed.
     pub followed: u64,

@@ -50,7 +50,6 @@ pub struct CommandResult {
 
 /// The reply to a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Reply {
     /// The reply to a put.
     Put(PutReply),

@@ -33,7 +33,6 @@ const RESPONSE_DIVISOR: u64 = 4;
 
 /// The purpose of the memory in an account.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum MemoryKind {
     /// Writes of a journal or a state that are not in an SST file yet.
     WriteBuffer,
@@ -81,7 +80,6 @@ const POOLS: [MemoryPool; 3] = [
 
 /// The budget and its use, in bytes.
 #[derive(Copy, Clone, PartialEq, Eq, Default, Debug)]
-#[non_exhaustive]
 pub struct MemoryUsage {
     /// The size of the budget.
     pub budget: u64,

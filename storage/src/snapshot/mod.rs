@@ -47,5 +47,3 @@ pub use slices::{ChunkJoiner, ChunkSlicer, MAX_CHUNK_BYTES};
 pub use source::{CHUNK_BYTES, SnapshotSource};
 pub use staging::{MemorySink, Sink, SnapshotStager};
 pub use verifier::{AcceptedChunk, RowVisitor, SnapshotVerifier};
-
-pub use crate::deprecated::snapshot::*;

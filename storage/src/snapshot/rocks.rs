@@ -58,8 +58,6 @@ pub struct RocksSink<'o> {
     owner: Identity,
     /// Options for the first state of a new cluster.
     bootstrap: Option<BootstrapOptions>,
-    /// Selects the keys of rows that are not written.
-    skip_row: fn(&[u8]) -> bool,
     /// `DIR/incoming`.
     place: PathBuf,
     rows: SstFiles<'o>,
@@ -81,7 +79,6 @@ impl<'o> RocksSink<'o> {
             options,
             owner: owner.clone(),
             bootstrap: None,
-            skip_row: |_| false,
             place,
             rows: SstFiles::new(&options.options, &rows, "rows"),
             value_rows: SstFiles::new(&options.options, &rows, "values"),
@@ -93,14 +90,6 @@ impl<'o> RocksSink<'o> {
     #[must_use]
     pub fn for_bootstrap(mut self, bootstrap: BootstrapOptions) -> RocksSink<'o> {
         self.bootstrap = Some(bootstrap);
-        self
-    }
-
-    /// Makes this sink skip the rows whose keys `rows` selects.
-    #[deprecated(note = "use `for_bootstrap`, which skips all rows that are specific to the old cluster")]
-    #[must_use]
-    pub fn without(mut self, rows: fn(&[u8]) -> bool) -> RocksSink<'o> {
-        self.skip_row = rows;
         self
     }
 
@@ -154,9 +143,6 @@ impl Sink for RocksSink<'_> {
     type State = Slot;
 
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), TablesError> {
-        if (self.skip_row)(key) {
-            return Ok(());
-        }
         let founded = self.bootstrap.map(|bootstrap| bootstrap.row(key, value)).transpose()?;
         let value = match &founded {
             None => value,

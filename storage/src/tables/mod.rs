@@ -30,8 +30,6 @@ pub use memory::{MemorySnapshot, MemoryTables};
 #[cfg(feature = "rocks")]
 pub use rocks::{CompactionSpace, RocksBatch, RocksSnapshot, RocksTables, StateSettings};
 
-pub use crate::deprecated::tables::*;
-
 use bytes::Bytes;
 use paxos::Slot;
 use thiserror::Error;
@@ -104,28 +102,6 @@ pub trait Tables: Send + Sync + 'static {
         visit: &mut dyn FnMut(&[u8], &mut dyn StoredRow) -> ScanStep,
     ) -> Result<(), TablesError> {
         self.scan(from, to, &mut |key, mut row| visit(key, &mut row))
-    }
-
-    /// Like [`scan`](Tables::scan), but does not evict cached data.
-    ///
-    /// # Errors
-    /// Returns a [`TablesError`] if a row cannot be read.
-    #[deprecated(note = "use `skim` with `CachePolicy::Once`")]
-    fn scan_through(
-        &self,
-        from: &[u8],
-        to: Option<&[u8]>,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep,
-    ) -> Result<(), TablesError> {
-        let mut result = Ok(());
-        self.skim(from, to, CachePolicy::Once, &mut |key, row| match row.whole() {
-            Ok(row) => visit(key, row),
-            Err(error) => {
-                result = Err(error);
-                ScanStep::Stop
-            }
-        })?;
-        result
     }
 
     /// Returns the minimum size of a value that should be written with [`put_large`](TableBatch::put_large).

@@ -17,7 +17,6 @@ mod inspect;
 mod install;
 mod journal;
 mod memory;
-mod old_names;
 mod power;
 mod semantics;
 mod snapshot;

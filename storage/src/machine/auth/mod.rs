@@ -23,8 +23,6 @@ pub use permission::{Access, KeyRange};
 pub(crate) use seal::seal_row;
 pub use seal::{SecretHasher, seal_secret};
 
-pub use crate::deprecated::auth::*;
-
 use super::apply::StateMachine;
 use super::error::KvError;
 use super::format::StateFormat;

@@ -22,7 +22,6 @@ const MAX_IDS: usize = 16;
 
 /// The record of the deleted keyspaces that had one name.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct KeyspaceTombstone {
     /// The IDs of their logs, from new to old.
     pub ids: Vec<u64>,
@@ -46,7 +45,6 @@ impl KeyspaceTombstone {
 ///
 /// The order of the variants is part of the encoding.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum DeletionCommand {
     /// Deletes a keyspace, and leaves a tombstone.
     Delete {

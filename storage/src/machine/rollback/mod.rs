@@ -43,7 +43,6 @@ pub struct RollbackCommand {
 ///
 /// The order of the variants is part of the encoding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum RollbackStep {
     /// Begins the rollback with the next number, and discards the pages of an unfinished one.
     Begin {
@@ -98,7 +97,6 @@ pub struct RollbackProgress {
 /// The order of the variants is part of the encoding.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum RollbackPhase {
     /// No rollback is in progress.
     #[default]
@@ -113,7 +111,6 @@ pub enum RollbackPhase {
 
 /// What a switch has changed.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RollbackOutcome {
     /// The last revision of the replaced state.
     pub replaced_revision: i64,

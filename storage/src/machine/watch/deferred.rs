@@ -46,7 +46,6 @@ pub struct DeferredRevision {
 pub struct PartPosition(ChangeCursor);
 
 /// Some events of a [`DeferredRevision`].
-#[non_exhaustive]
 pub struct RevisionPart {
     /// The events, of which there is at least one. They have a previous version only if the watch asks for it.
     pub events: Vec<Arc<WatchEvent>>,
@@ -56,7 +55,6 @@ pub struct RevisionPart {
 
 /// The reason why a deferred revision cannot be read. The client's stream must end, so that the client resumes it.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
-#[non_exhaustive]
 pub enum DeferredReadError {
     /// The events or their previous versions were compacted.
     #[error("the revision was compacted")]

@@ -1,8 +1,6 @@
 //! A change of one key, as watches receive it.
 
-use std::sync::{Arc, OnceLock};
-
-use bytes::Bytes;
+use std::sync::Arc;
 
 use super::memory::MemoryCharge;
 use crate::machine::reply::KeyValue;
@@ -20,8 +18,6 @@ pub struct WatchEvent {
     pub deleted: bool,
     /// The key before the change, if a watch has asked for it.
     previous: Option<KeyValue>,
-    /// The encoded event, without and with the previous version.
-    encoded: OnceLock<Box<[OnceLock<Bytes>; 2]>>,
     charge: MemoryCharge,
 }
 
@@ -39,7 +35,6 @@ impl WatchEvent {
             kv,
             deleted,
             previous,
-            encoded: OnceLock::new(),
         }
     }
 
@@ -53,14 +48,6 @@ impl WatchEvent {
     #[must_use]
     pub fn previous(&self) -> Option<&KeyValue> {
         self.previous.as_ref()
-    }
-
-    /// Returns the encoded event. The first call encodes it with `encode`, and later calls reuse the result.
-    #[deprecated(note = "the memory budget does not count the result: encode the event when it is sent")]
-    pub fn encoded(&self, with_previous: bool, encode: impl FnOnce(&WatchEvent, bool) -> Bytes) -> Bytes {
-        self.encoded.get_or_init(Box::default)[usize::from(with_previous)]
-            .get_or_init(|| encode(self, with_previous))
-            .clone()
     }
 
     /// Returns the approximate size in memory, with the previous version.

@@ -44,8 +44,6 @@ pub use hub::{WatchHub, WatchLimits, WatchSpec, WatchStats};
 pub use mailbox::{CloseReason, Mailbox, MailboxDelivery, MailboxItem, WatchError, WatchMessage, WatchPayload};
 pub use transfer::OpenWatches;
 
-pub use crate::deprecated::watch::*;
-
 #[cfg(test)]
 mod cost_tests;
 #[cfg(test)]

@@ -17,7 +17,6 @@ use crate::tables::Tables;
 ///
 /// The order of the variants is part of the encoding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum PlacementCommand {
     /// Adds a keyspace with a placement to the catalogue. Repeating the command has no further effect.
     Create {
