@@ -18,8 +18,8 @@ use tokio::time::Instant;
 
 use crate::steady_clock::{ClockReading, SteadyClock};
 
-/// The query with which a follower asks its leader for the archiver's report (K2). A leader of an older build, or one
-/// without continuous backup, does not respond.
+/// The query with which a follower asks its leader for the archiver's report (K2). A leader without continuous
+/// backup does not respond.
 pub const REPORT_QUERY: Bytes = Bytes::from_static(b"b");
 
 /// Like [`REPORT_QUERY`], from a follower whose journal lacks unarchived slots, because it has installed a snapshot.

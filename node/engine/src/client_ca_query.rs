@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use status::{MemberStatus, NodeStatus};
 use storage::machine::KeyspacePolicy;
-use transport::wire::POLICIES_SINCE;
 
 use crate::requests::{RequestError, RequestHandle};
 
@@ -18,18 +16,8 @@ const NOT_REQUIRED: Bytes = Bytes::from_static(b"-");
 /// # Errors
 /// Fails if no leader responds.
 pub async fn send(requests: &RequestHandle, timeout: Duration) -> Result<bool, RequestError> {
-    tokio::select! {
-        biased;
-        // An older build does not respond, and cannot lead a log that has the requirement.
-        () = requests.wait_for_status(has_outdated_leader) => Ok(false),
-        response = requests.query_leader(Bytes::from_static(QUERY), timeout) => Ok(response? != NOT_REQUIRED),
-    }
-}
-
-fn has_outdated_leader(status: &NodeStatus) -> bool {
-    let is_outdated = |leader: &MemberStatus| leader.spoke.is_some_and(|version| version < POLICIES_SINCE);
-    let leader = status.leader.and_then(|leader| status.member(leader));
-    leader.is_some_and(is_outdated)
+    let response = requests.query_leader(Bytes::from_static(QUERY), timeout).await?;
+    Ok(response != NOT_REQUIRED)
 }
 
 /// At the leader: returns the response, or `None` for another query.

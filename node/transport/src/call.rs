@@ -23,8 +23,7 @@ use super::{NodeCertificate, PeerAddress, Transport};
 /// The ALPN protocol of calls.
 pub(super) const ALPN: &[u8] = b"synod-call";
 
-/// The maximum size of a request or a response: enough for the largest log entry as text. Before wire version 13, the
-/// limit is 1 MiB.
+/// The maximum size of a request or a response: enough for the largest log entry as text.
 const MAX_MESSAGE_BYTES: usize = super::frames::MAX_FRAME / 2 * 3;
 /// The maximum number of incoming calls that are queued.
 const MAX_QUEUED_CALLS: usize = 16;

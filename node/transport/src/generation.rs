@@ -1,7 +1,7 @@
 //! R14: the generation, which separates the survivors of a recovery from the nodes that it has excluded.
 //!
-//! A hello carries the cluster ID combined with the generation. So builds that know no generations reject the survivors
-//! too, and are rejected.
+//! A hello carries the cluster ID combined with the generation. So the check of the cluster ID also rejects the nodes
+//! of another generation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -45,7 +45,7 @@ use super::{
     quic::{CLOSE_REPLACED, CLOSE_SHUTDOWN, PacketOrdering},
     rejection::PeerRejection,
     validity::NodeCertificate,
-    wire::{DETOURS_SINCE, PACKING_SINCE, StreamKind},
+    wire::StreamKind,
     writer::write,
 };
 use direct::DirectDialer;
@@ -184,8 +184,8 @@ impl PeerLink {
         false
     }
 
-    /// Queues a frame of [`TrafficClass::Detour`]. A closed queue is not counted as a drop, because it is normal for a
-    /// peer of an older version.
+    /// Queues a frame of [`TrafficClass::Detour`]. A closed queue is not counted as a drop, because link reports are
+    /// offered to every peer, even to one that is down.
     pub(super) fn send_detour_frame(&self, frame: Frame) -> bool {
         let outcome = self.queues[TrafficClass::Detour.index()].push(frame);
         if outcome == PushOutcome::Full {
@@ -402,7 +402,7 @@ impl PeerLink {
     ) -> Option<OutboundConnection> {
         let connection = outbound.connection.clone();
         let (address, is_direct) = (connection.remote_address(), outbound.forwarder.is_none());
-        let streams = match self.open_streams(shared, &connection, outbound.version).await {
+        let streams = match self.open_streams(shared, &connection).await {
             Ok(streams) => streams,
             Err(error) => {
                 connection.close(CLOSE_SHUTDOWN, b"no stream");
@@ -485,8 +485,6 @@ impl PeerLink {
         let (mut writers, mut in_use) = (JoinSet::new(), Vec::new());
         for (class, stream) in TrafficClass::STREAMS.into_iter().zip(streams) {
             self.queues[class.index()].open();
-            // Encrypted packets do not compress.
-            let packs = outbound.version >= PACKING_SINCE && class != TrafficClass::Detour;
             let (sender, replaced) = oneshot::channel();
             in_use.push(sender);
             writers.spawn(write(
@@ -494,7 +492,6 @@ impl PeerLink {
                 class,
                 stream,
                 outbound.connection.clone(),
-                packs,
                 probe.cloned(),
                 replaced,
             ));
@@ -506,15 +503,9 @@ impl PeerLink {
         &self,
         shared: &SharedState,
         connection: &Connection,
-        version: u16,
     ) -> Result<Vec<SendStream>, ConnectionError> {
-        let classes: &[TrafficClass] = if version >= DETOURS_SINCE {
-            &TrafficClass::STREAMS
-        } else {
-            &TrafficClass::ALL
-        };
-        let mut streams = Vec::with_capacity(classes.len());
-        for &class in classes {
+        let mut streams = Vec::with_capacity(TrafficClass::STREAMS.len());
+        for class in TrafficClass::STREAMS {
             let mut stream = connection.open_uni().await?;
             let hello = shared.hello(StreamKind::Frames(class));
             let closed = |connection: &Connection| connection.close_reason().unwrap_or(ConnectionError::LocallyClosed);

@@ -20,24 +20,8 @@ use super::TrafficClass;
 
 /// First bytes of every stream.
 pub const MAGIC: [u8; 4] = *b"SYND";
-/// The wire versions that this build supports.
-///
-/// | version | added |
-/// |---|---|
-/// | 5 | the watermark of the receiver's disk; a node of this build does not vote until it has received it (A10) |
-/// | 6 | lease requests to the leader (K2) |
-/// | 7 | relayed messages (N6) |
-/// | 8 | packed frames |
-/// | 9 | keyspaces |
-/// | 10 | vote status, and restores into a keyspace |
-/// | 11 | survival goals, placement, and the delay reports that detect slow nodes |
-/// | 12 | detours, rollbacks, lease queries that name their users (U3), and reports on how a keyspace is served (U5) and on its health (M7) |
-/// | 13 | the reports by which replicas compare their states (C13), the policies of keyspaces (U11), online recovery (R14), and lock histories (M12) |
-pub const VERSIONS: VersionRange = VersionRange { oldest: 5, newest: 13 };
-/// The first version with relayed messages.
-pub const RELAYS_SINCE: u16 = 7;
-/// The first version with packed frames.
-pub(super) const PACKING_SINCE: u16 = 8;
+/// The wire versions that this build supports. A message that the last release cannot decode or ignore needs a new one.
+pub const VERSIONS: VersionRange = VersionRange { oldest: 13, newest: 13 };
 /// The first version with keyspaces.
 pub const KEYSPACES_SINCE: u16 = 9;
 /// The first version that can restore a backup through the log.
@@ -164,12 +148,13 @@ impl fmt::Display for VersionRange {
     }
 }
 
-/// Returns the suggested fix for a version mismatch.
+/// Returns the suggested fix for a version mismatch. An older peer receives the error as the reason for closing its
+/// connection, so the advice for that case names neither side.
 fn version_advice(theirs: VersionRange, ours: VersionRange) -> &'static str {
     if theirs.oldest > ours.newest {
         "upgrade this node"
     } else {
-        "upgrade the peer"
+        "upgrade the cluster through 0.7.0, or with all nodes stopped; see docs/upgrading.md"
     }
 }
 
@@ -327,6 +312,7 @@ mod tests {
             (range(1, 1), range(1, 3), 1),
             (range(1, 3), range(1, 2), 2),
             (range(2, 4), range(1, 3), 3),
+            (range(5, 13), VERSIONS, 13),
         ] {
             let read =
                 StreamHello::decode(&encoded_hello(theirs), ours).map(|(hello, version)| (hello.versions, version));
@@ -338,14 +324,15 @@ mod tests {
     fn versions_too_far_apart_are_refused_with_advice() {
         for (theirs, ours, sentence) in [
             (
-                range(2, 2),
-                range(1, 1),
-                "the peer speaks wire version 2 and this node speaks 1: upgrade this node",
+                range(14, 15),
+                range(13, 13),
+                "the peer speaks wire version 14 to 15 and this node speaks 13: upgrade this node",
             ),
             (
-                range(1, 2),
-                range(3, 4),
-                "the peer speaks wire version 1 to 2 and this node speaks 3 to 4: upgrade the peer",
+                range(5, 12),
+                VERSIONS,
+                "the peer speaks wire version 5 to 12 and this node speaks 13: \
+                 upgrade the cluster through 0.7.0, or with all nodes stopped; see docs/upgrading.md",
             ),
         ] {
             let error = StreamHello::decode(&encoded_hello(theirs), ours).expect_err("nothing in common");
@@ -354,10 +341,9 @@ mod tests {
         }
     }
 
-    /// For compatibility, these bytes must equal those of builds that did not negotiate versions.
     #[test]
-    fn a_hello_with_one_version_keeps_the_original_format() {
-        let bytes = encoded_hello(range(1, 1));
-        assert_eq!(bytes[..8], *b"SYND\x01\x00\xff\x00");
+    fn the_magic_bytes_and_the_versions_have_fixed_positions() {
+        assert_eq!(encoded_hello(range(13, 13))[..8], *b"SYND\x0d\x00\xff\x00");
+        assert_eq!(encoded_hello(range(5, 13))[..8], *b"SYND\x05\x00\xff\x08");
     }
 }

@@ -30,7 +30,6 @@ pub(super) async fn write(
     class: TrafficClass,
     mut stream: SendStream,
     connection: Connection,
-    packs: bool,
     probe: Option<Arc<PortProbe>>,
     mut replaced: oneshot::Receiver<()>,
 ) {
@@ -88,7 +87,8 @@ pub(super) async fn write(
         if min_rtt >= MIN_RTT_FOR_COMPRESSION {
             min_rtt = connection.stats().path.min_rtt;
         }
-        if packs && min_rtt >= MIN_RTT_FOR_COMPRESSION {
+        // The packets of a detour are encrypted, so they do not compress.
+        if class != TrafficClass::Detour && min_rtt >= MIN_RTT_FOR_COMPRESSION {
             let saved = encoder.pack(packer.get_or_insert_with(FrameCompressor::default));
             link.metrics.saved.inc_by(saved as u64);
         }

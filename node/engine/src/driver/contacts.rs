@@ -12,7 +12,7 @@ use status::Abstention;
 use tokio::sync::Notify;
 use transport::{PeerAddress, Transport};
 
-use super::vote_status::{NodeFlag, VoteReport, VoteReports, VoteStatus, supports_vote_reports};
+use super::vote_status::{NodeFlag, VoteReport, VoteReports, VoteStatus};
 use crate::slow_node::SlowNodeMonitor;
 use crate::throttle::FairScheduler;
 
@@ -213,7 +213,7 @@ impl LogPeers {
     }
 
     /// Returns the reason that a member reports for not voting; `own` is this node's reason. Returns `None` if the
-    /// member votes, is not connected, or sends no reports.
+    /// member votes, is not connected, or has sent no report yet.
     pub(super) fn abstention(
         &self,
         member: &Member,
@@ -222,7 +222,7 @@ impl LogPeers {
     ) -> Option<Abstention> {
         let (incarnation, abstention) = if member.node == self.me.node {
             (self.me.incarnation, own)
-        } else if !supports_vote_reports(transport, member.node) {
+        } else if !transport.is_connected(member.node) {
             return None;
         } else if let Some(attendance) = self.node_peers.vote_reports.peer_status(member.node, self.log)? {
             (attendance.incarnation, attendance.abstention)

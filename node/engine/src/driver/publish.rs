@@ -21,7 +21,6 @@ use storage::memory::MemoryBudget;
 use storage::tables::RocksTables;
 use tokio::sync::watch;
 use transport::Transport;
-use transport::wire::LOCAL_READS_SINCE;
 
 use super::LogPeers;
 use super::goal_status::goal_status;
@@ -170,7 +169,7 @@ impl StatusPublisher {
             sealed: self.reader.keyspaces().sealed,
             lease_ms: status.lease.map(millis),
             stale_ms: status.stale.map(millis),
-            reads: self.reads(&status, transport),
+            reads: self.reads(&status),
             write_limit: self.reader.keyspaces().write_limit.map(Into::into),
             size_limit: self.reader.policy().size_limit.map(Into::into),
             own_client_ca: self.reader.policy().client_ca.is_required(),
@@ -305,15 +304,11 @@ impl StatusPublisher {
         copied.is_some_and(|copied| copied.is_rolled_back(&self.reader.alarms()))
     }
 
-    fn reads(&self, status: &paxos::Status, transport: &Transport) -> ReadsStatus {
+    fn reads(&self, status: &paxos::Status) -> ReadsStatus {
         let lending = status.lending;
         let asking = status.members.iter().filter_map(|progress| {
-            let version = transport.wire_version(progress.member.node);
-            let is_old = version.is_some_and(|version| version < LOCAL_READS_SINCE);
-            let reason = is_old
-                .then_some(NoReadLeaseReason::Build)
-                .or(progress.unlent.map(NoReadLeaseReason::from));
-            Some((progress.member.node, reason.filter(|_| lending.is_some())?))
+            let reason = progress.unlent.filter(|_| lending.is_some())?;
+            Some((progress.member.node, NoReadLeaseReason::from(reason)))
         });
         ReadsStatus {
             everywhere: lending.is_some(),

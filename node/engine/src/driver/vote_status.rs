@@ -13,7 +13,7 @@
 //! A leader whose log is stalled sets the highest bit of the `abstention` byte. A build treats an unknown abstention
 //! number as a generic abstention. No log has the ID 0, so the entry with that ID is used to carry the node's disk
 //! headroom, in MiB, in the `incarnation` field. A node that is drained adds an entry with the highest ID, and a full
-//! node that can vote on its reserve adds one with the ID below. Older builds ignore these entries.
+//! node that can vote on its reserve adds one with the ID below.
 //!
 //! A report starts with the log ID of `default`, like a consensus message for that log, so the driver of `default`
 //! receives it. The marker `ROLLCALL` takes the place of the sender's node ID, which distinguishes a report from a
@@ -201,7 +201,7 @@ impl VoteReports {
         for (peer, last) in sent {
             let is_due = last.is_none_or(|last| last.is_due(own.0.len(), now));
             if is_due
-                && supports_vote_reports(transport, *peer)
+                && transport.is_connected(*peer)
                 && transport.send(*peer, TrafficClass::Control, own.encode(cluster))
             {
                 *last = Some(SentReport {
@@ -264,12 +264,6 @@ impl VoteReports {
     pub(super) fn peer_status(&self, peer: NodeId, log: ClusterId) -> Option<Option<VoteStatus>> {
         Some(self.0.lock().received.get(&peer)?.0.get(&log).copied())
     }
-}
-
-/// Returns whether the peer is connected and its build supports vote status reports.
-pub(super) fn supports_vote_reports(transport: &Transport, peer: NodeId) -> bool {
-    let version = transport.wire_version(peer);
-    version.is_some_and(|version| version >= VOTE_REPORTS_SINCE)
 }
 
 #[cfg(test)]

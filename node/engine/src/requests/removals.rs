@@ -8,13 +8,10 @@ use control::node_access::record_removal;
 use paxos::{ChangeRejection, RejectionReason};
 use quorum::Configuration;
 use tokio::time::Instant;
-use tracing::warn;
 use transport::Transport;
-use transport::wire::ACCESS_RECORDS_SINCE;
 
 use super::{RequestError, RequestHandle};
 use crate::current_state::StateHandle;
-use crate::peer_versions::{self, VersionError};
 
 /// What a log needs to record the removals of its members.
 pub(super) struct RemovalRecorder {
@@ -58,14 +55,6 @@ impl RequestHandle {
         let removed = Vec::from_iter(nodes.filter(|node| next.member(*node).is_none()));
         // R2: a change that does not follow the newest configuration has no effect.
         if removed.is_empty() || newest >= next.epoch() {
-            return Ok(remaining());
-        }
-
-        // A removal is the remedy for an outdated or unreachable member, so neither may prevent it.
-        if let Err(error @ VersionError::Outdated { .. }) =
-            peer_versions::check(&status, ACCESS_RECORDS_SINCE, "records of removals")
-        {
-            warn!(?removed, %error, "the removal is not recorded, so these nodes can join again by themselves");
             return Ok(remaining());
         }
 

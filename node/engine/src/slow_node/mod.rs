@@ -32,7 +32,6 @@ use transport::{TrafficClass, Transport};
 use crate::metrics::SlowNodeMetrics;
 use delays::{DelayWindow, Sample};
 use policy::Recovery;
-use report::REPORTS_SINCE;
 
 /// The length of one sample.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -164,7 +163,7 @@ impl SlowNodeMonitor {
         };
         drop(state);
         for peer in peers {
-            if transport.wire_version(*peer) >= Some(REPORTS_SINCE) {
+            if transport.is_connected(*peer) {
                 transport.send(*peer, TrafficClass::Control, report.encode(cluster));
             }
         }

@@ -12,9 +12,6 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use paxos::ClusterId;
 
-/// The first wire version with delay reports.
-pub(super) const REPORTS_SINCE: u16 = 11;
-
 const MARKER: &[u8; 8] = b"SLOWNESS";
 
 /// What a node reports about its speed.

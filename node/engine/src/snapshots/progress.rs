@@ -80,9 +80,7 @@ impl SnapshotProgress {
         }
         failures.reason = match reason {
             SnapshotAbortReason::Overtaken => return,
-            SnapshotAbortReason::Silent => {
-                format!("node {peer} has stopped sending; see its log, and upgrade it if it is older")
-            }
+            SnapshotAbortReason::Silent => format!("node {peer} has stopped sending; see its log"),
             SnapshotAbortReason::Gone => format!("node {peer} has no snapshot to send; see its log"),
             SnapshotAbortReason::Old => format!("the snapshot of node {peer} is too old"),
             SnapshotAbortReason::Refused if refusal.is_empty() => "this node's disk is too slow".to_owned(),

@@ -36,7 +36,7 @@ use transport::{TrafficClass, Transport};
 
 use admission::{ThrottleState, detect_running_requests};
 use pace::{AdmissionRate, KeyspaceDemand, Probe};
-use report::{DemandReport, REPORTS_SINCE};
+use report::DemandReport;
 
 /// How often demand is measured.
 const MEASURE_INTERVAL: Duration = Duration::from_millis(50);
@@ -107,7 +107,7 @@ impl FairScheduler {
         let quietest = lock.active(Instant::now()).min_by_key(|own| own.demand.concurrency);
         drop(lock);
         let Some(report) = quietest else { return };
-        for peer in peers.filter(|peer| transport.wire_version(*peer) >= Some(REPORTS_SINCE)) {
+        for peer in peers.filter(|peer| transport.is_connected(*peer)) {
             transport.send(peer, TrafficClass::Control, report.encode(cluster));
         }
     }

@@ -12,9 +12,6 @@ use paxos::ClusterId;
 
 use super::pace::KeyspaceDemand;
 
-/// The first wire version with reports.
-pub(super) const REPORTS_SINCE: u16 = 10;
-
 const MARKER: &[u8; 8] = b"QUIETEST";
 
 /// The demand of a keyspace at one node.

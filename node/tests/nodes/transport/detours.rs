@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use transport::frames::{Frame, FrameScope};
-use transport::wire::DETOURS_SINCE;
 use transport::{DetourMode, LinkState, RevokedNodes};
 
 use super::*;
@@ -224,21 +223,17 @@ async fn a_revoked_node_is_rejected_on_a_detour() {
 }
 
 #[tokio::test]
-async fn a_node_of_an_older_version_or_without_detours_is_no_forwarder() {
-    let mut mesh = Mesh::start_cut(5, |node, settings| match node {
-        3 => settings.wire_versions.newest = DETOURS_SINCE - 1,
-        5 => settings.detours = DetourMode::Off,
-        _ => {}
+async fn a_node_without_detours_is_no_forwarder() {
+    let mut mesh = Mesh::start_cut(4, |node, settings| {
+        if node == 3 {
+            settings.detours = DetourMode::Off;
+        }
     })
     .await;
     mesh.wait_for(via(4)).await;
     mesh.deliver(Bytes::from("far")).await;
-    for node in [3, 5] {
-        until("a direct link", || mesh.state(1, 1, node) == Some(LinkState::Direct)).await;
-        assert_eq!(mesh.nodes[&node].metric(FORWARDED, &[]), 0.0);
-    }
-    let received = mesh.nodes[&3].metric("synod_peer_received_bytes_total", &[("class", "detour")]);
-    assert_eq!((received, mesh.state(1, 3, 1)), (0.0, None));
+    until("a direct link", || mesh.state(1, 1, 3) == Some(LinkState::Direct)).await;
+    assert_eq!(mesh.nodes[&3].metric(FORWARDED, &[]), 0.0);
 }
 
 #[tokio::test]

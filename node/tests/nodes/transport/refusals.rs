@@ -240,6 +240,49 @@ async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted
     one.transport.shutdown().await;
 }
 
+/// Release 0.4.0 offers the wire versions 5 to 12, and release 0.7.0 offers 5 to 13.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_that_is_too_old_is_rejected_with_the_ways_to_upgrade() {
+    const ADVICE: &str = "upgrade the cluster through 0.7.0, or with all nodes stopped";
+    let issuer = TestCa::create(CLUSTER);
+    let release = |node: u64, newest| TransportSettings {
+        wire_versions: VersionRange { oldest: 5, newest },
+        ..settings(node, issuer.credentials(&identity(node)))
+    };
+    let one = TestNode::start(settings(1, issuer.credentials(&identity(1)))).await;
+    let too_old = TestNode::start(release(2, 12)).await;
+    let supported = TestNode::start(release(3, 13)).await;
+    too_old.set_peers(&[(1, one.port())]);
+    supported.set_peers(&[(1, one.port())]);
+    one.set_peers(&[(2, too_old.port()), (3, supported.port())]);
+
+    one.wait_for_connection(3).await;
+    assert_eq!(one.transport.wire_version(NodeId(3)), Some(13));
+
+    // The status of a member shows this rejection.
+    until("the advice", || {
+        let rejection = one.transport.rejection(NodeId(2));
+        rejection.is_some_and(|it| it.reason() == "wire_version" && it.to_string().contains(ADVICE))
+    })
+    .await;
+    assert!(!one.transport.is_connected(NodeId(2)) && !too_old.transport.is_connected(NodeId(1)));
+
+    // An old node that opens a stream receives the advice as the reason for closing its connection.
+    let hello = StreamHello {
+        kind: StreamKind::Frames(TrafficClass::Control),
+        cluster_id: CLUSTER_ID,
+        from: NodeId(2),
+        incarnation: 1,
+        versions: VersionRange { oldest: 5, newest: 12 },
+    };
+    let end = write_raw(&issuer, &one, hello.encode().to_vec()).await.to_string();
+    assert!(end.contains(ADVICE), "{end}");
+
+    for node in [one, too_old, supported] {
+        node.transport.shutdown().await;
+    }
+}
+
 /// Simulates builds that support only version 1, versions 1 and 2, and versions 3 and 4.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_is_upgraded_node_by_node_and_incompatible_versions_are_rejected() {

@@ -153,7 +153,7 @@ pub(super) async fn send_reports(shared: &SharedState) {
 
 impl Transport {
     /// Returns all known links between members, one for each direction. The links from a node are unknown if no peer
-    /// reaches that node, or if its version sends no reports.
+    /// reaches that node.
     pub fn links(&self) -> Vec<Link> {
         let (me, now) = (self.shared.settings.identity.node, Instant::now());
         let mut reports = self.shared.detours.reports.current();

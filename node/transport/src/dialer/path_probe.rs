@@ -4,7 +4,7 @@
 //!
 //! | probe | content | answer |
 //! |---|---|---|
-//! | small | a short header with [`PROBE_ID`] | a stateless reset; none before release 0.6 |
+//! | small | a short header with [`PROBE_ID`] | a stateless reset |
 //! | large | a long header with an unsupported version, padded to 1200 bytes | a version negotiation |
 
 use std::io::{self, ErrorKind};

@@ -98,9 +98,7 @@ impl PeerLink {
         });
         let opened = async {
             let outbound = extra.dial_detour(shared, chosen).await?;
-            let streams = extra
-                .open_streams(shared, &outbound.connection, outbound.version)
-                .await?;
+            let streams = extra.open_streams(shared, &outbound.connection).await?;
             Ok::<_, DialError>((outbound, streams))
         };
         match opened.await {
