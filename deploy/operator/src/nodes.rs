@@ -189,7 +189,7 @@ impl NodeClient {
 }
 
 pub(crate) fn read(file: Option<&PathBuf>) -> Option<String> {
-    std::fs::read_to_string(file?).ok().map(|text| text.trim().to_owned())
+    formats::text::read(file?).ok().map(|text| text.trim().to_owned())
 }
 
 /// Returns the token that the CLI would send. Lines are `TOKEN [ROLE [NAME]]` or comments, but a single word is a token.

@@ -4,10 +4,9 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context, Result, ensure};
-use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use anyhow::{Context, Result};
+use formats::{pem, text};
+use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -24,15 +23,10 @@ pub(crate) struct TlsFiles {
     pub(crate) client: Option<(PathBuf, PathBuf)>,
 }
 
-#[expect(deprecated, reason = "the node uses ring, too")]
-pub(crate) fn crypto_provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
-}
-
 impl TlsFiles {
     /// Returns the CA certificates in PEM.
     pub(crate) fn read_ca(&self) -> Result<String> {
-        std::fs::read_to_string(self.ca.as_ref().context(MISSING_CA)?).context(MISSING_CA)
+        text::read(self.ca.as_ref().context(MISSING_CA)?).context(MISSING_CA)
     }
 
     /// Returns the options that make the `synod` CLI use these files.
@@ -52,34 +46,22 @@ impl TlsFiles {
     }
 
     fn load(&self) -> Result<ClientConfig> {
+        let cas = std::fs::read(self.ca.as_ref().context(MISSING_CA)?).context(MISSING_CA)?;
+        let cas = pem::certificates("CA certificate", &cas).context("cannot use the operator's ca.crt")?;
         let mut roots = RootCertStore::empty();
-        let cas = parse_certificates(&self.read_ca()?).context("the operator's ca.crt is damaged")?;
         roots.add_parsable_certificates(cas);
-        ensure!(!roots.is_empty(), "the operator's ca.crt has no certificate in PEM");
-        let builder = ClientConfig::builder_with_provider(crypto_provider())
+        let builder = ClientConfig::builder_with_provider(pem::provider())
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots);
         let Some((certificate, key)) = &self.client else {
             return Ok(builder.with_no_client_auth());
         };
         let unreadable = |path: &Path| format!("cannot read {}", path.display());
-        let chain = std::fs::read_to_string(certificate).with_context(|| unreadable(certificate))?;
-        let chain = parse_certificates(&chain).with_context(|| unreadable(certificate))?;
-        let key = PrivateKeyDer::from_pem_file(key).with_context(|| unreadable(key))?;
+        let read = |path: &Path| std::fs::read(path).with_context(|| unreadable(path));
+        let chain = pem::certificates("certificate", &read(certificate)?).with_context(|| unreadable(certificate))?;
+        let key = pem::private_key(&read(key)?).with_context(|| unreadable(key))?;
         Ok(builder.with_client_auth_cert(chain, key)?)
     }
-}
-
-/// Parses PEM files that were joined with `cat`. rustls skips a section that does not begin in the first column.
-fn parse_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>> {
-    let text = text.replace('\u{feff}', "\n");
-    let text = text.replace("----------BEGIN ", "-----\n-----BEGIN ");
-    let text = String::from_iter(text.lines().flat_map(|line| [line.trim(), "\n"]));
-    let certificates = CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>()?;
-
-    let sections = text.lines().filter(|line| *line == "-----BEGIN CERTIFICATE-----");
-    ensure!(sections.count() == certificates.len(), "a certificate is truncated");
-    Ok(certificates)
 }
 
 #[cfg(test)]
@@ -98,9 +80,9 @@ mod tests {
     async fn handshake(files: &TlsFiles, host: &str, server: &Identity, client: &Identity) -> Result<()> {
         let mut roots = RootCertStore::empty();
         roots.add(client.cert.der().clone())?;
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), crypto_provider()).build()?;
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), pem::provider()).build()?;
         let key = PrivateKeyDer::Pkcs8(server.signing_key.serialize_der().into());
-        let config = ServerConfig::builder_with_provider(crypto_provider())
+        let config = ServerConfig::builder_with_provider(pem::provider())
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(verifier)
             .with_single_cert(vec![server.cert.der().clone()], key)?;
@@ -110,21 +92,6 @@ mod tests {
         let (connected, accepted) = tokio::join!(files.connect(host, stream), accepted);
         connected?;
         accepted.context("the server rejected the client").map(drop)
-    }
-
-    #[test]
-    fn joined_files_are_read_whole_or_rejected() -> Result<()> {
-        let pem = rcgen::generate_simple_self_signed(["ca".to_owned()])?.cert.pem();
-        for separator in ["", "\n", "\r\n  ", "\u{feff}"] {
-            assert_eq!(
-                parse_certificates(&[pem.trim_end(), separator, &pem].concat())?.len(),
-                2
-            );
-        }
-        for damaged in [[pem.as_str(), &pem[..100]].concat(), [&pem[..100], "\n", &pem].concat()] {
-            assert!(parse_certificates(&damaged).is_err());
-        }
-        Ok(())
     }
 
     #[tokio::test]

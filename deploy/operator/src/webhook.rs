@@ -30,7 +30,6 @@ use tokio_rustls::TlsAcceptor;
 use tracing::{info, warn};
 
 use crate::cluster::SHARED_STATE_KEY;
-use crate::tls::crypto_provider;
 use crate::view::ClusterView;
 use crate::workload::{index, patch_params};
 use crate::{Operator, PollRate, repeat};
@@ -51,7 +50,7 @@ pub(crate) async fn serve(operator: &Arc<Operator>, configuration: &str) -> Resu
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = rcgen::CertificateParams::new([host])?.self_signed(&key)?;
     let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
-    let tls = rustls::ServerConfig::builder_with_provider(crypto_provider());
+    let tls = rustls::ServerConfig::builder_with_provider(formats::pem::provider());
     let tls = tls.with_safe_default_protocol_versions()?.with_no_client_auth();
     let acceptor = TlsAcceptor::from(Arc::new(tls.with_single_cert(vec![certificate.der().clone()], key)?));
     let listener = match TcpListener::bind((Ipv6Addr::UNSPECIFIED, PORT)).await {

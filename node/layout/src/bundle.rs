@@ -4,13 +4,11 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use transport::trust_file::TrustFile;
+use formats::text;
+use formats::trust_file::TrustFile;
 
 use crate::certs::{CertsError, file_error};
 use crate::inspect::CertificateSummary;
-
-const PEM_END: &str = "-----END ";
-const DASHES: &str = "-----";
 
 /// Splits a bundle into the certificates that `selects` accepts, and the rest.
 pub(crate) fn split(bundle: &str, selects: impl Fn(&CertificateSummary) -> bool) -> (String, String) {
@@ -19,18 +17,10 @@ pub(crate) fn split(bundle: &str, selects: impl Fn(&CertificateSummary) -> bool)
 
 /// Returns the sections of a bundle, each with the text before it.
 pub(crate) fn sections(bundle: &str) -> impl Iterator<Item = String> {
-    let mut rest = bundle.trim_start_matches('\u{feff}').trim_end();
-    std::iter::from_fn(move || {
-        let section;
-        (section, rest) = rest.split_at(find_section_end(rest).unwrap_or(rest.len()));
-        (!section.is_empty()).then(|| format!("{}\n", section.trim()))
-    })
-}
-
-/// Returns the offset after the first section of any type, so that a revocation list is not removed with the next CA.
-fn find_section_end(text: &str) -> Option<usize> {
-    let label = text.find(PEM_END)? + PEM_END.len();
-    Some(label + text[label..].find(DASHES)? + DASHES.len())
+    let sections = TrustFile::split(bundle).into_iter().map(str::trim);
+    sections
+        .filter(|section| !section.is_empty())
+        .map(|section| format!("{section}\n"))
 }
 
 /// Returns the bundle without the certificates that have the key of one of `removed`.
@@ -43,7 +33,7 @@ pub(crate) fn parse(bundle: &str) -> Vec<CertificateSummary> {
 }
 
 pub(crate) fn read(path: &Path) -> Result<String, CertsError> {
-    fs::read_to_string(path).map_err(file_error("read", path))
+    text::read(path).map_err(file_error("read", path))
 }
 
 /// Reads a bundle, and fails unless [`parse`] can read all of it.
@@ -54,10 +44,10 @@ pub(crate) fn read_certificates(path: &Path) -> Result<String, CertsError> {
     };
     let content = fs::read(path).map_err(file_error("read", path))?;
     TrustFile::parse(&content).map_err(|error| invalid(error.to_string()))?;
-    String::from_utf8(content).map_err(|error| {
-        let offset = error.utf8_error().valid_up_to();
+    text::decode(&content).map_err(|error| {
         invalid(format!(
-            "byte {offset} is not UTF-8, and this command needs PEM: convert DER with `openssl x509 -inform DER`"
+            "line {} is not UTF-8, and this command needs PEM: convert DER with `openssl x509 -inform DER`",
+            error.line
         ))
     })
 }
@@ -72,7 +62,7 @@ pub(crate) fn read_or_empty(path: &Path) -> Result<String, CertsError> {
 
 /// Returns `None` if the file does not exist.
 pub(crate) fn read_optional(path: &Path) -> Result<Option<String>, CertsError> {
-    match fs::read_to_string(path) {
+    match text::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         other => other.map(Some).map_err(file_error("read", path)),
     }

@@ -9,13 +9,14 @@ use std::{
 
 use base::clock::unix_time;
 use base::failure::with_causes;
+use formats::pem;
 use quorum::NodeId;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
 };
 use rustls_pki_types::{CertificateDer, DnsName};
-use transport::{Identity, identity, pem};
+use transport::{Identity, identity};
 
 use crate::inspect::CertificateSummary;
 use crate::staged_file::StagedFile;
@@ -207,7 +208,7 @@ impl CertificateAuthority {
     fn read(dir: &Path, cluster: Option<&str>) -> Result<Self, CertsError> {
         let files = CertificateFiles::for_ca(dir);
         let read = |path: &Path, other: &Path| {
-            fs::read_to_string(path).map_err(|cause| match cause.kind() {
+            formats::text::read(path).map_err(|cause| match cause.kind() {
                 io::ErrorKind::NotFound if other.exists() => CertsError::Incomplete {
                     missing: path.into(),
                     present: other.into(),
@@ -225,10 +226,13 @@ impl CertificateAuthority {
             })
         };
         let certificates = read(&files.certificate, &files.key)?;
-        let key = KeyPair::from_pem(&read(&files.key, &files.certificate)?).map_err(|error| CertsError::Content {
+        let invalid_key = |error: &dyn std::error::Error| CertsError::Content {
             path: files.key.clone(),
             reason: error.to_string(),
-        })?;
+        };
+        let key = read(&files.key, &files.certificate)?;
+        let key = pem::private_key(key.as_bytes()).map_err(|error| invalid_key(&error))?;
+        let key = KeyPair::try_from(&key).map_err(|error| invalid_key(&error))?;
         let (issuer, found) = find_certificate(&key, &certificates, &files.certificate)?;
         let Some(cluster) = cluster.or(found.strip_prefix(CA_NAME_PREFIX)).map(str::to_owned) else {
             return Err(CertsError::Content {

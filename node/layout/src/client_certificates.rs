@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::clock::unix_time;
+use formats::pem;
+use formats::trust_file::RevocationList;
 use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, SerialNumber};
-use transport::pem;
-use transport::trust_file::RevocationList;
 use x509_parser::prelude::{FromDer, X509Name};
 
 use crate::certs::{

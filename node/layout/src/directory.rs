@@ -112,7 +112,7 @@ impl ClusterDirectory {
 
     pub(crate) fn last_added_node(&self) -> Result<Option<NodeId>, CertsError> {
         let path = self.ca_dir.join(LAST_NODE_FILE);
-        let text = match fs::read_to_string(&path) {
+        let text = match formats::text::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             other => other.map_err(file_error("read", &path))?,
         };
@@ -169,7 +169,7 @@ pub(crate) fn read_certificate(
 
 pub(crate) fn read_settings(node_dir: &Path) -> Result<Table, CertsError> {
     let path = node_dir.join(SETTINGS_FILE);
-    let text = fs::read_to_string(&path).map_err(file_error("read", &path))?;
+    let text = formats::text::read(&path).map_err(file_error("read", &path))?;
     settings::toml_error::from_str(&text).map_err(|error| CertsError::Content {
         path,
         reason: error.to_string(),

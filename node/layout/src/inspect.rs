@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use formats::pem;
 use ring::digest::{SHA256, digest};
-use transport::{Identity, pem};
+use transport::Identity;
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 use x509_parser::x509::X509Name;

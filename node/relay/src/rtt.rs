@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use base::text::{self, TextError};
+use formats::text;
 
 use super::columns::{ColumnLayout, round_trip};
 use super::sheet::rows;
@@ -25,12 +25,12 @@ pub struct RttTable {
 #[derive(Debug, thiserror::Error)]
 pub enum RttError {
     /// The file cannot be read.
-    #[error("cannot read the round trips: {} {reason}", path.display())]
+    #[error("cannot read the round trips in {}: {reason}", path.display())]
     File {
         /// The path of the file.
         path: PathBuf,
         /// The reason for the failure.
-        reason: TextError,
+        reason: std::io::Error,
     },
     /// A line is invalid.
     #[error("round trips, line {line}: {reason}")]
@@ -75,7 +75,7 @@ impl RttTable {
 
     /// Reads a table from a file.
     pub fn load(path: &Path) -> Result<Self, RttError> {
-        let text = text::read_table(path).map_err(|reason| RttError::File {
+        let text = text::read(path).map_err(|reason| RttError::File {
             path: path.into(),
             reason,
         })?;
@@ -239,7 +239,7 @@ mod tests {
         let expected = RttTable::parse(plain).expect("good");
         for text in [
             "from,to,milliseconds\na,b,12.5\na,c,20\nb,c,30",
-            "\u{feff}from,to,median_ms\r\na,b,12.5\r\na,c,20\r\nb,c,30\r\n",
+            "from,to,median_ms\r\na,b,12.5\r\na,c,20\r\nb,c,30\r\n",
             "From;To;Median RTT (ms)\na;b;12,5\na;c;20,0\nb;c;30\n",
             "\"from\"\t\"to\"\t\"ms\"\n\"a\"\t\"b\"\t\"12.5\"\n\"a\"\t\"c\"\t\"20\"\n\"b\"\t\"c\"\t\"30\"\n",
             "Von,Nach,Dauer\na,b,\"12,5 ms\"\na,c,20ms\nb,c,30 ms\n",

@@ -20,7 +20,8 @@ pub(super) struct Row {
 /// Splits `text` into rows.
 pub(super) fn rows(text: &str) -> Vec<Row> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    let lines: Vec<&str> = text.split('\n').map(trimmed_line).collect();
+    // Trailing tabs stay, because they may separate empty cells.
+    let lines: Vec<&str> = text.split('\n').map(|line| line.trim_end_matches(' ')).collect();
     let parts = |separator: char| {
         let parted = |line: &&&str| split(line, separator).len() > 2;
         lines.iter().filter(parted).count()
@@ -37,11 +38,6 @@ pub(super) fn rows(text: &str) -> Vec<Row> {
     })
     .filter(|row| row.cells.iter().any(|cell| !cell.is_empty()))
     .collect()
-}
-
-/// Removes a byte order mark and trailing spaces. Trailing tabs stay, because they may separate empty cells.
-fn trimmed_line(line: &str) -> &str {
-    line.trim_start_matches('\u{feff}').trim_end_matches(' ')
 }
 
 /// Splits a line into cells. A quote within a quoted cell is written twice.
@@ -76,7 +72,7 @@ mod tests {
         for text in [
             "sep=;\r\na;b, c;12,5\r\n\r\na;\"d \"\"e\"\"\";7\r\n",
             "\n a \tb, c\t\"12,5\"\r\r\"a\"\t\"d \"\"e\"\"\"\t7\t",
-            "\u{feff}\na,\"b, c\",\"12,5\" \n,,\na , \"d \"\"e\"\"\", 7",
+            "\na,\"b, c\",\"12,5\" \n,,\na , \"d \"\"e\"\"\", 7",
         ] {
             let rows: Vec<_> = rows(text)
                 .into_iter()

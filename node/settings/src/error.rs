@@ -3,7 +3,6 @@
 use std::io;
 use std::path::PathBuf;
 
-use base::text::TextError;
 use thiserror::Error;
 
 use super::bootstrap::unreadable_message;
@@ -13,12 +12,12 @@ use super::join::JoinDocumentError;
 #[derive(Debug, Error)]
 pub enum FileError {
     /// The settings file cannot be read.
-    #[error("the settings file {} {cause}", path.display())]
+    #[error("the settings file {} cannot be read: {cause}", path.display())]
     Settings {
         /// The file.
         path: PathBuf,
         /// The reason for the failure.
-        cause: TextError,
+        cause: std::io::Error,
     },
     /// A file of the data directory cannot be read.
     #[error("{}", unreadable_message(path, cause))]

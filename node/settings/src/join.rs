@@ -12,7 +12,7 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use base::text::{self, TextError};
+use formats::text;
 use quorum::{Configuration, Epoch, Incarnation, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -61,8 +61,8 @@ pub(super) struct JoinSource {
 #[derive(Debug, Error)]
 pub enum JoinDocumentError {
     /// The file cannot be read.
-    #[error(transparent)]
-    Unreadable(#[from] TextError),
+    #[error("cannot be read: {0}")]
+    Unreadable(#[from] std::io::Error),
     /// The text does not parse.
     #[error("is not a join document from `synod member`: {0}")]
     Malformed(TomlError),

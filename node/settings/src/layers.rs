@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use base::text;
 use config::{Config, ConfigError, Map, Source, Value};
+use formats::text;
 
 use super::aliases::ALIASES;
 use super::validation::SettingError;

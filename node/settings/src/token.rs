@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use base::text::{self, TextError};
+use formats::text;
 use storage::machine::AdminRole;
 use thiserror::Error;
 
@@ -18,12 +18,12 @@ pub const NAMED_TOKEN_PREFIX: &str = "synod_";
 #[derive(Debug, Error)]
 pub enum TokenError {
     /// The file cannot be read.
-    #[error("{} {cause}", path.display())]
+    #[error("{} cannot be read: {cause}", path.display())]
     Unreadable {
         /// The file.
         path: PathBuf,
         /// The reason for the failure.
-        cause: TextError,
+        cause: std::io::Error,
     },
     /// The file has no token.
     #[error("{} has no token; generate one with: openssl rand -hex 32", .0.display())]

@@ -2,10 +2,11 @@
 
 use std::{io, net::SocketAddr, path::PathBuf, time::Duration};
 
+use formats::pem::PemError;
 use quinn::crypto::rustls::NoInitialCipherSuite;
 use quorum::NodeId;
 
-use super::{frames::MAX_FRAME, identity::IdentityError, pem::PemError};
+use super::{frames::MAX_FRAME, identity::IdentityError};
 
 /// Why a transport could not be started, or its credentials could not be renewed.
 #[derive(Debug, thiserror::Error)]

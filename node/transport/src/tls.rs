@@ -10,13 +10,13 @@ use std::{
 };
 
 use base::clock::unix_time;
+use formats::pem::{self, PemError, provider};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::crypto::{CryptoProvider, ring::kx_group};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, client::Resumption, server::WebPkiClientVerifier};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 
-use super::pem::{self, PemError, provider};
 use super::trust::TrustedCas;
 use super::{CredentialsError, Identity, NodeCertificate, TransportError};
 

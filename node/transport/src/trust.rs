@@ -3,10 +3,9 @@
 //! rustls does not check the validity period of a trusted CA, so expired ones are set aside here.
 
 use base::clock::unix_time;
+use formats::pem::{self, PemError};
 use rustls::RootCertStore;
 use rustls_pki_types::CertificateDer;
-
-use super::pem::{self, PemError};
 
 /// The certificates of a CA file, as of the time of loading. At least one of the lists is not empty.
 #[derive(Clone, Debug)]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::clock::unix_time;
+use formats::pem;
 use quinn::Connection;
 use quorum::NodeId;
 use rustls::server::danger::ClientCertVerifier;
@@ -14,7 +15,6 @@ use tokio::sync::watch;
 use x509_parser::{certificate::X509Certificate, prelude::FromDer};
 
 use super::identity::{Identity, IdentityError};
-use super::pem;
 use super::quic::CLOSE_REFUSED;
 use super::rejection::PeerRejection;
 

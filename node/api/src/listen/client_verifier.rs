@@ -12,13 +12,13 @@
 
 use std::sync::Arc;
 
+use formats::pem::{self, PemError, provider};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
-use transport::pem::{self, PemError, provider};
 use transport::trust::TrustedCas;
 use x509_parser::asn1_rs::Any;
 use x509_parser::certificate::X509Certificate;

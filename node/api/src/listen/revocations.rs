@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
+use formats::trust_file::RevocationList;
 use rustls_pki_types::CertificateDer;
-use transport::trust_file::RevocationList;
 use x509_parser::certificate::X509Certificate;
 
 use super::client_verifier::parse_certificate;

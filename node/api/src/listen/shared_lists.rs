@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use control::serving::revocation_lists::UnusableListOrigin;
+use formats::trust_file::{RevocationList, TrustFile};
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 use settings::{ClientCa, CredentialDirectory, PortTlsSettings};
 use transport::trust::TrustedCas;
-use transport::trust_file::{RevocationList, TrustFile};
 
 use super::client_verifier::parse_certificate;
 use super::revocations::have_same_key;

@@ -11,10 +11,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use formats::pem;
+use formats::trust_file::RevocationList;
 use settings::CredentialDirectory;
 use settings::keyspace::DEFAULT;
-use transport::pem;
-use transport::trust_file::RevocationList;
 
 use super::TlsError;
 use super::tenant_list::TenantList;

@@ -285,7 +285,7 @@ impl Variables {
         }
         let path = self.get("AWS_SHARED_CREDENTIALS_FILE").map(str::to_owned);
         let path = path.or_else(|| Some(format!("{}/.aws/credentials", self.get("HOME")?)));
-        let text = path.and_then(|path| std::fs::read_to_string(path).ok());
+        let text = path.and_then(|path| formats::text::read(path).ok());
         let heading = format!("[{}]", self.get("AWS_PROFILE").unwrap_or("default"));
         let lines = text.iter().flat_map(|text| text.lines()).map(str::trim);
         let section = lines.skip_while(|line| *line != heading).skip(1);

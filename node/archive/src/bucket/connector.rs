@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use formats::pem::{self, PemError};
 use futures_util::{Stream, TryStreamExt, stream};
 use http_body_util::BodyExt;
 use object_store::client::{
@@ -14,7 +15,6 @@ use object_store::{ClientConfigKey, ClientOptions};
 use reqwest::{Certificate, NoProxy, Proxy};
 use rustls::pki_types::CertificateDer;
 use tokio::sync::OnceCell;
-use transport::pem::{self, PemError};
 
 use super::stall::StallTimer;
 

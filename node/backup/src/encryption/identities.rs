@@ -43,15 +43,14 @@ pub enum KeyFileError {
     NoKey,
 }
 
-/// Reads a file with public or private keys. Keys are ASCII, so this works for UTF-8, UTF-16 and legacy code pages.
+/// Reads a file with public or private keys.
 pub fn read_key_file(path: &Path) -> Result<String, KeyFileError> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes));
     if read.map_err(KeyFileError::Io)? as u64 == MAX_FILE_BYTES {
         return Err(KeyFileError::TooLarge);
     }
-    bytes.retain(|byte| *byte != 0);
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(formats::text::decode_lossy(&bytes).into_owned())
 }
 
 impl Identities {

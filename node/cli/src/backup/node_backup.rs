@@ -76,7 +76,8 @@ impl NodeBackup {
 
     /// Reads a node's settings file.
     pub(super) fn read(path: &Path) -> Result<NodeBackup> {
-        let text = base::text::read(path).map_err(|reason| anyhow!("{} {reason}", path.display()))?;
+        let text =
+            formats::text::read(path).map_err(|reason| anyhow!("{} cannot be read: {reason}", path.display()))?;
         let parsed = settings::toml_error::from_str::<NodeDocument>(&text);
         let settings = parsed.with_context(|| path.display().to_string())?;
         Ok(settings.backup.unwrap_or_default())

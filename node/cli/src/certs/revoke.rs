@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
+use formats::pem;
 use layout::ClusterDirectory;
 use layout::inspect::CertificateSummary;
 use serde_json::json;
-use transport::pem;
 
 use crate::advice::quote;
 use crate::init::freshness;

@@ -70,7 +70,7 @@ impl ProtectionOptions {
 
 /// Returns the hash of the password in `file`.
 pub(crate) fn hash_password(file: &Path) -> Result<String> {
-    let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let text = formats::text::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let password = text.trim_end_matches(['\r', '\n']);
     ensure!(
         (1..=MAX_PASSWORD_BYTES).contains(&password.len()) && !password.contains(['\0', '\n']),

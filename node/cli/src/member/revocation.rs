@@ -9,11 +9,12 @@ use clap::Args;
 use client::admin::{AdminClient, calls};
 use client::survey::admin::AdminCredentials;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
+use formats::pem;
 use quorum::NodeId;
 use serde_json::json;
 use tabled::builder::Builder;
 use tabled::settings::Style;
-use transport::{NodeCertificate, pem};
+use transport::NodeCertificate;
 
 use super::editor::MemberEditor;
 use crate::node_names::NodeNames;

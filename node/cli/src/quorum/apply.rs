@@ -7,7 +7,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
-use base::text;
 use clap::Args;
 use client::admin::AdminClient;
 use client::survey::admin::{AdminCredentials, keyspace_of};
@@ -17,6 +16,7 @@ use control::assessment::Risk;
 use control::export::{FileChange, Origin, check_settings_file};
 use control::join::find_removed_quorum;
 use control::member_names::check_names;
+use formats::text;
 use quorum::{ChangeObstacle, Configuration, Member, SystemSpec};
 
 use settings::keyspace::DEFAULT;
@@ -417,7 +417,7 @@ fn read_input(apply: &ApplyArgs) -> Result<(String, String)> {
             format!("system = {}\n", toml::Value::from(system.as_str())),
         )),
         (Some(file), None) => {
-            let text = text::read(file).map_err(|reason| anyhow!("{} {reason}", file.display()))?;
+            let text = text::read(file).map_err(|reason| anyhow!("{} cannot be read: {reason}", file.display()))?;
             Ok((file.display().to_string(), text))
         }
         (None, None) => Err(anyhow!("give a file, or a quorum system with --system")),

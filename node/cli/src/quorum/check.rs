@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Result, anyhow};
-use base::text;
 use clap::{ArgGroup, Args};
+use formats::text;
 use quorum::{Configuration, ConfigurationError, Epoch, Member, Proposal, SystemSpec};
 use serde_json::{Value, json};
 use settings::{SettingError, document, genesis};
@@ -50,7 +50,7 @@ impl CheckArgs {
     fn check(&self) -> Result<Checked> {
         let checked = match &self.file {
             Some(file) => {
-                let text = text::read(file).map_err(|reason| anyhow!("{} {reason}", file.display()))?;
+                let text = text::read(file).map_err(|reason| anyhow!("{} cannot be read: {reason}", file.display()))?;
                 match self.system {
                     Some(_) => read_without(file, &text, &[KEYSPACE_KEY, "system"]),
                     None => read(file, &text),

@@ -52,7 +52,7 @@ fn read_legacy_line(line: &str) -> Option<Origin> {
     Some(Origin::of_epoch(keyspace, Epoch(epoch.parse().ok()?)))
 }
 
-/// Replaces `line` in a file atomically, and keeps all other bytes.
+/// Replaces `line` in a file atomically, and keeps all other text. The new file is in UTF-8.
 ///
 /// Links are not followed, because `/dev/stdin` may lead to a file that the command was only meant to read.
 pub(super) fn update(path: &Path, line: &str, origin: &Origin) -> Result<(), UpdateOriginError> {
@@ -62,7 +62,7 @@ pub(super) fn update(path: &Path, line: &str, origin: &Origin) -> Result<(), Upd
     }
 
     // The administrator may have edited the file while the change ran.
-    let text = fs::read_to_string(path)?;
+    let text = formats::text::read(path)?;
     if !text.contains(line) {
         return Err(UpdateOriginError::Replaced);
     }
@@ -105,8 +105,13 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let (path, link) = (dir.path().join("cluster.toml"), dir.path().join("link.toml"));
         let (old, new) = (origin("us eu ap"), origin("us eu ap us"));
-        let file = |origin| format!("\u{feff}{}\r\nsystem = \"majority\" # Mine\r\n", format(origin));
-        fs::write(&path, file(&old)).expect("written");
+        let file = |origin| format!("{}\r\nsystem = \"majority\" # Mine\r\n", format(origin));
+        let utf16 = Vec::from_iter(
+            format!("\u{feff}{}", file(&old))
+                .encode_utf16()
+                .flat_map(u16::to_le_bytes),
+        );
+        fs::write(&path, utf16).expect("written");
         std::os::unix::fs::symlink(&path, &link).expect("a link");
 
         let line = format(&old);

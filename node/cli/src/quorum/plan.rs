@@ -299,7 +299,7 @@ pub(super) fn hypothetical_members(regions: &[String], nodes: &[usize]) -> Resul
 
 fn members_in_file(path: &Path) -> Result<Vec<Member>> {
     let name = path.display().to_string();
-    let text = base::text::read(path).map_err(|reason| anyhow!("{name} {reason}"))?;
+    let text = formats::text::read(path).map_err(|reason| anyhow!("{name} cannot be read: {reason}"))?;
     let (mut values, faults) = document::parse(&name, &text);
     // The file's quorum system is irrelevant to the plan.
     values.remove("system");

@@ -6,13 +6,13 @@ use std::sync::{Arc, LazyLock};
 use ::p521::SecretKey;
 use ::p521::ecdsa::signature::{Signer as _, Verifier as _};
 use ::p521::ecdsa::{DerSignature, Signature, SigningKey, VerifyingKey};
+use formats::pem::provider;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::{SignatureAlgorithm, SignatureScheme, sign};
 use rustls_pki_types::{
     AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer,
     alg_id,
 };
-use transport::pem::provider;
 
 const SCHEME: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
 

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use clap::Args;
+use formats::pem::{self, provider};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{AlertDescription, CertificateError, ClientConfig, InvalidMessage};
-use transport::pem::{self, provider};
 use transport::trust::TrustedCas;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;

@@ -24,7 +24,7 @@ impl<'a> AddedNodes<'a> {
     /// Returns `None` unless the file is a block mapping, in which the value is absent or a list of numbers.
     pub(super) fn parse(text: &'a str) -> Option<AddedNodes<'a>> {
         let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
-        let lines = Vec::from_iter(text.trim_start_matches('\u{feff}').lines());
+        let lines = Vec::from_iter(text.lines());
         let content = |line: &'a str| line.split('#').next().unwrap_or_default().trim_end();
         let region = lines.iter().position(|line| line.starts_with(REGION_KEY))?;
         let ends_document = |line: &str| line.starts_with("---") || line.starts_with("...");

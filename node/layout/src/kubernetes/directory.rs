@@ -227,7 +227,7 @@ pub(super) fn parse_added_nodes<'a>(path: &Path, text: &'a str) -> Result<AddedN
 
 /// Returns an entry of a YAML mapping whose value is the content of a file.
 fn format_file(indent: usize, name: &str, content: &str) -> String {
-    let lines = content.trim_start_matches('\u{feff}').trim().lines();
+    let lines = content.trim().lines();
     let lines = lines.map(|line| format!("{:indent$}  {line}\n", ""));
     format!("{:indent$}{name}: |\n{}", "", String::from_iter(lines))
 }

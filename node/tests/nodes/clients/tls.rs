@@ -195,7 +195,7 @@ async fn handshake(ca: &Path, port: u16, version: &'static SupportedProtocolVers
     let mut roots = RootCertStore::empty();
     let ca = CertificateDer::from_pem_file(ca).expect("it was written");
     roots.add(ca).expect("a CA certificate");
-    let config = ClientConfig::builder_with_provider(transport::pem::provider())
+    let config = ClientConfig::builder_with_provider(formats::pem::provider())
         .with_protocol_versions(&[version])
         .expect("a known version")
         .with_root_certificates(roots)

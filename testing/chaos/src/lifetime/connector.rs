@@ -119,7 +119,7 @@ struct Dialer {
 impl Dialer {
     fn tls_config(&self) -> anyhow::Result<ClientConfig> {
         let roots = load_roots(&self.directory.join(CLUSTER).join("ca/ca.pem"))?;
-        let builder = ClientConfig::builder_with_provider(transport::pem::provider())
+        let builder = ClientConfig::builder_with_provider(formats::pem::provider())
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots);
         let mut config = match self

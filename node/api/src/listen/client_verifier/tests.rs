@@ -1,3 +1,4 @@
+use formats::trust_file::RevocationList;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, DnValue, ExtendedKeyUsagePurpose,
     IsCa, Issuer, KeyIdMethod, KeyPair, RevokedCertParams, SerialNumber, date_time_ymd,
@@ -7,7 +8,6 @@ use rustls::{
     ClientConfig, ClientConnection, ProtocolVersion, RootCertStore, ServerConfig, ServerConnection, SignatureAlgorithm,
 };
 use rustls_pki_types::{PrivateKeyDer, ServerName};
-use transport::trust_file::RevocationList;
 
 use super::*;
 use crate::listen::revocations::{InstalledFor, Revocations};

@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use formats::pem;
 use settings::PortTlsSettings;
-use transport::{pem, trust};
+use transport::trust;
 
 use super::TlsError;
 use crate::edge::keyspace_selector::KeyspaceResolver;

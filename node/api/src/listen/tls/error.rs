@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use transport::pem::PemError;
+use formats::pem::PemError;
 
 /// Why the TLS files of a port cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use formats::pem::{self, PemError, provider};
+use formats::trust_file::TrustFile;
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::version::{TLS12, TLS13};
@@ -10,9 +12,7 @@ use rustls::{CertificateError, ServerConfig};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use settings::{PortTlsSettings, TlsVersion};
 use tracing::{error, warn};
-use transport::pem::{self, PemError, provider};
 use transport::trust::TrustedCas;
-use transport::trust_file::TrustFile;
 use transport::validity::chain_expiry;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 

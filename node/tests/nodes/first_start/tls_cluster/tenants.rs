@@ -115,7 +115,7 @@ fn only_the_client_certificates_of_a_ca_can_be_revoked() {
     shop.shell("cat shop/ca/old.crl >>shop/ca/crl.pem");
     shop.run("synod certs revoke --dir shop --name b");
     let content = std::fs::read(shop.dir.path().join("shop/ca/crl.pem")).expect("written");
-    let lists = transport::pem::revocation_lists(&content).expect("a list");
+    let lists = formats::pem::revocation_lists(&content).expect("a list");
     assert_eq!(Vec::from_iter(lists.iter().map(|list| list.revoked.len())), [3]);
 
     shop.shell("cat orders/crl.pem >>shop/ca/crl.pem");

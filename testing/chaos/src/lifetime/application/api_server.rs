@@ -65,7 +65,7 @@ pub(super) struct ApiClient(reqwest::Client);
 impl ApiClient {
     /// Fails until the API server has written its certificate, and is ready.
     async fn connect(directory: &Path) -> anyhow::Result<ApiClient> {
-        let tls = ClientConfig::builder_with_provider(transport::pem::provider())
+        let tls = ClientConfig::builder_with_provider(formats::pem::provider())
             .with_safe_default_protocol_versions()?
             .with_root_certificates(load_roots(&directory.join("apiserver.crt"))?)
             .with_no_client_auth();

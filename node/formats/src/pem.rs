@@ -12,7 +12,8 @@ use x509_parser::error::X509Error;
 use x509_parser::nom;
 use x509_parser::prelude::FromDer;
 
-use super::trust_file::{RevocationList, TrustFile, TrustFileError};
+use crate::text;
+use crate::trust_file::{RevocationList, TrustFile, TrustFileError};
 
 /// Why the content of a PEM file cannot be used. The caller adds the file's name to the message.
 #[derive(Debug, thiserror::Error)]
@@ -75,8 +76,8 @@ pub fn revocation_lists(content: &[u8]) -> Result<Vec<RevocationList>, PemError>
 
 /// Parses the private key of a file.
 pub fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
-    PrivateKeyDer::from_pem_slice(strip_bom(pem)).map_err(|error| {
-        let text = String::from_utf8_lossy(pem);
+    let text = text::decode_lossy(pem);
+    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| {
         // An encrypted PKCS #8 key has the word ENCRYPTED in its PEM label, and older formats have it in a header.
         if text.contains("ENCRYPTED") {
             return PemError::EncryptedKey;
@@ -88,11 +89,6 @@ pub fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
     })
 }
 
-/// Removes the byte order mark that some editors write, which would hide the first item.
-fn strip_bom(pem: &[u8]) -> &[u8] {
-    pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(pem)
-}
-
 /// Returns the expiry of a certificate as a Unix timestamp.
 pub fn expiry(certificate: &CertificateDer<'_>) -> Result<i64, PemError> {
     let (_, certificate) = X509Certificate::from_der(certificate).map_err(PemError::InvalidCertificate)?;
@@ -102,7 +98,7 @@ pub fn expiry(certificate: &CertificateDer<'_>) -> Result<i64, PemError> {
 /// Returns the expiry of the CA that issued `chain`. A CA may have been renewed with the same key, so if several CA
 /// certificates match, the latest expiry is returned. If none matches, the latest expiry of all `cas` is returned.
 /// `cas` must not be empty.
-pub(crate) fn ca_expiry(cas: &[CertificateDer<'static>], chain: &[CertificateDer<'static>]) -> Result<i64, PemError> {
+pub fn ca_expiry(cas: &[CertificateDer<'static>], chain: &[CertificateDer<'static>]) -> Result<i64, PemError> {
     let (mut own, mut any) = (None, i64::MIN);
     for authority in cas {
         let end = expiry(authority)?;
@@ -115,7 +111,7 @@ pub(crate) fn ca_expiry(cas: &[CertificateDer<'static>], chain: &[CertificateDer
 }
 
 /// Returns whether a node's certificate chain leads to this CA.
-pub(crate) fn is_issuer_of(authority: &CertificateDer<'static>, chain: &[CertificateDer<'static>]) -> bool {
+pub fn is_issuer_of(authority: &CertificateDer<'static>, chain: &[CertificateDer<'static>]) -> bool {
     let Some((leaf, between)) = chain.split_first() else {
         return false;
     };

@@ -80,11 +80,30 @@ pub enum ItemError {
 impl TrustFile {
     /// Parses the content of a file, which may have no items.
     pub fn parse(content: &[u8]) -> Result<TrustFile, TrustFileError> {
+        TrustFile::read_items(content, |_| {})
+    }
+
+    /// Splits a PEM file after each section, so that a part has one section and the comments before it. Whatever
+    /// follows the last readable section is the last part, which may be empty.
+    #[must_use]
+    pub fn split(text: &str) -> Vec<&str> {
+        let (mut parts, mut start) = (Vec::new(), 0);
+        let _ = TrustFile::read_items(text.as_bytes(), |end| {
+            parts.push(&text[start..end]);
+            start = end;
+        });
+        parts.push(&text[start..]);
+        parts
+    }
+
+    /// Calls `on_section_end` with the offset after each PEM section.
+    fn read_items(content: &[u8], mut on_section_end: impl FnMut(usize)) -> Result<TrustFile, TrustFileError> {
         let (mut file, mut rest) = (TrustFile::default(), skip_padding(content));
         let mut is_commented_out = false;
         while !rest.is_empty() {
             let after = if let Some(section) = rest.strip_prefix(BEGIN) {
                 file.read_section(section)
+                    .inspect(|after| on_section_end(content.len() - after.len()))
             } else if let Some(after) = file.read_der(rest) {
                 Ok(after)
             } else {
