@@ -1,6 +1,6 @@
 # Backs up the keyspace `default` to a separate volume. One region with this component is enough. Choose one without the leader,
 # so that a disaster in the leader's region does not destroy the backups. `backup-keyspaces` adds the other keyspaces.
-# docs/reference/behaviour/backup-files.md explains how to upload backups elsewhere, and docs/operating/restore.md how to
+# docs/reference/behaviour/backups.md explains how to upload backups elsewhere, and docs/operating/restore.md how to
 # restore them.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
