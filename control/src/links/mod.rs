@@ -17,7 +17,7 @@ pub(crate) use reachability::{Capability, Reachability};
 /// How long a link must be down while both ends run. A node that starts connects to all its peers within this time.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(5);
 
-/// What a node has reported about its path to a peer. Nodes of older releases report nothing.
+/// What a node has reported about its path to a peer.
 #[derive(Copy, Clone, Debug)]
 pub struct LinkReport {
     /// The reporting node.
@@ -36,8 +36,6 @@ pub struct LinkReport {
     pub forwards: bool,
     /// Whether `from` lets a keyspace's traffic pass nodes that are not its members.
     pub allows_any_forwarder: bool,
-    /// Whether `from` uses other forwarders for the keyspaces that may not pass `via`. Older releases do not.
-    pub extra_detours: bool,
 }
 
 /// A link that does not work although both of its nodes run.
@@ -52,7 +50,6 @@ pub struct FailedLink {
     /// The nodes that could forward; empty if `via` is.
     forwarders: BTreeSet<NodeId>,
     allows_any_forwarder: bool,
-    extra_detours: bool,
 }
 
 impl FailedLink {
@@ -140,7 +137,6 @@ impl LinkTable<'_> {
                 .filter_map(|link| link.via)
                 .collect(),
             allows_any_forwarder: self.both(nodes, |link| link.allows_any_forwarder),
-            extra_detours: self.both(nodes, |link| link.extra_detours),
         }
     }
 }

@@ -34,10 +34,7 @@ impl Reachability {
             let forwarders = link.forwarders.iter().copied();
             let is_permitted =
                 |node: &NodeId| link.allows_any_forwarder || newest.is_some_and(|known| known.member(*node).is_some());
-            // In older releases all logs share one detour, so a log that may not use it cannot count on another one.
-            let has_detour = link.extra_detours || link.via.iter().all(is_permitted);
-            let permitted = forwarders.filter(|node| is_permitted(node) && has_detour);
-            (link.nodes, permitted.collect())
+            (link.nodes, forwarders.filter(is_permitted).collect())
         });
         Reachability(links.collect())
     }

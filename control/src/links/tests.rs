@@ -25,7 +25,6 @@ pub(crate) fn reports(count: u64, cuts: &[[u64; 2]]) -> Vec<LinkReport> {
         report_age: Duration::ZERO,
         forwards: true,
         allows_any_forwarder: false,
-        extra_detours: false,
     };
     pairs.filter(|(from, to)| from != to).map(report).collect()
 }
@@ -93,10 +92,11 @@ fn a_new_detour_counts_in_assessments_before_it_raises_an_alarm() {
 }
 
 #[test]
-fn a_keyspace_has_no_detour_while_the_one_in_use_is_outside_its_placement() {
+fn a_keyspace_counts_on_its_own_forwarder_while_the_one_in_use_is_outside_its_placement() {
     let view = with_cuts(with_orders(cluster("majority", "baaac"), "majority", "a"), &[[2, 3]]);
     let paths = Reachability::new(&view.failed_links, &view.keyspaces[0].configurations);
-    assert_eq!(paths.separated(&BTreeSet::new()), [[NodeId(2), NodeId(3)]]);
+    assert!(paths.separated(&BTreeSet::new()).is_empty());
+    assert_eq!(paths.separated(&BTreeSet::from([NodeId(4)])), [[NodeId(2), NodeId(3)]]);
 }
 
 #[test]
@@ -259,19 +259,6 @@ fn a_goal_is_refused_if_no_leader_would_reach_its_quorums() {
         assess(&view, &change).admit(&[]).map_err(|refusal| refusal.risks()),
         Err(vec![Risk::Behind])
     );
-}
-
-#[test]
-fn a_keyspace_counts_on_its_own_forwarder_only_if_both_ends_have_extra_detours() {
-    let view = with_orders(cluster("majority", "baaac"), "majority", "a");
-    for (older, is_separated) in [(5, false), (3, true)] {
-        let mut links = reports(5, &[[2, 3]]);
-        for link in &mut links {
-            link.extra_detours = link.from != NodeId(older);
-        }
-        let paths = Reachability::new(&find_failed(&links), &view.keyspaces[0].configurations);
-        assert_eq!(paths.separated(&BTreeSet::new()).len(), usize::from(is_separated));
-    }
 }
 
 #[test]

@@ -45,7 +45,6 @@ pub(crate) fn to_reports(links: &[Link]) -> Vec<LinkReport> {
         report_age: link.report_age,
         forwards: link.detours != DetourMode::Off,
         allows_any_forwarder: link.detours == DetourMode::Anywhere,
-        extra_detours: link.extra_detours,
     });
     reports.collect()
 }

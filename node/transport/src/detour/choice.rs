@@ -133,11 +133,7 @@ mod tests {
                 (NodeId(to), link)
             };
             let detours = DetourMode::On;
-            let report = |links| LinkReport {
-                detours,
-                extra_detours: true,
-                links,
-            };
+            let report = |links| LinkReport { detours, links };
             let own = report([link(3, 150, first)].into());
             let theirs = report([link(1, 151, back), link(2, 200, second)].into());
             predict_round_trip((NodeId(1), &own), (NodeId(3), &theirs), NodeId(2))

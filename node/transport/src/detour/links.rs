@@ -59,16 +59,12 @@ pub struct Link {
     pub report_age: Duration,
     /// The sender's setting.
     pub detours: DetourMode,
-    /// Whether the sender opens and accepts extra detours, for logs that may not pass the forwarder in `state`.
-    pub extra_detours: bool,
 }
 
 /// A node's links to the members that it knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LinkReport {
     pub(crate) detours: DetourMode,
-    /// See [`Link::extra_detours`].
-    pub(crate) extra_detours: bool,
     pub(crate) links: BTreeMap<NodeId, ReportedLink>,
 }
 
@@ -131,11 +127,7 @@ pub(crate) fn own_report(shared: &SharedState, reports: &Reports) -> LinkReport 
         (link.node, reported)
     };
     let links = shared.members().iter().map(describe).collect();
-    LinkReport {
-        detours,
-        extra_detours: true,
-        links,
-    }
+    LinkReport { detours, links }
 }
 
 /// Sends this node's report to all members, periodically and after each change. Never returns.
@@ -170,7 +162,6 @@ impl Transport {
                 round_trip: (link.state != LinkState::Down).then_some(link.round_trip),
                 report_age,
                 detours: report.detours,
-                extra_detours: report.extra_detours,
             }));
         }
         let is_member = |node| node == me || own.links.contains_key(&node);

@@ -20,8 +20,9 @@ use crate::frames::{Frame, FrameScope};
 /// The maximum size of a message. It holds any packet, and a report of 2000 links.
 const MAX_MESSAGE_BYTES: usize = 64 << 10;
 
-/// The value of `forwards` in place of 1 if the node supports extra detours. Older builds accept any value but 0.
-const FORWARDS_EXTRA: u8 = 2;
+/// The value of `forwards` for a link that can be half of a detour. Release 0.7.0 opens extra detours only to a node
+/// that sends exactly this value.
+const FORWARDS: u8 = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum DetourMessage {
@@ -80,11 +81,7 @@ fn encode_report(report: &LinkReport) -> Bytes {
         bytes.put_u64_le(forwarder);
         bytes.put_u64_le(u64::try_from(link.age.as_millis()).unwrap_or(u64::MAX));
         bytes.put_u32_le(u32::try_from(link.round_trip.as_micros()).unwrap_or(u32::MAX));
-        bytes.put_u8(if link.forwards && report.extra_detours {
-            FORWARDS_EXTRA
-        } else {
-            link.forwards.into()
-        });
+        bytes.put_u8(if link.forwards { FORWARDS } else { 0 });
     }
     bytes.freeze()
 }
@@ -93,7 +90,6 @@ fn decode_report(mut bytes: Bytes) -> Option<LinkReport> {
     let modes = [DetourMode::Off, DetourMode::On, DetourMode::Anywhere];
     let mut report = LinkReport {
         detours: *modes.get(usize::from(bytes.try_get_u8().ok()?))?,
-        extra_detours: false,
         links: Default::default(),
     };
     while !bytes.is_empty() {
@@ -107,9 +103,8 @@ fn decode_report(mut bytes: Bytes) -> Option<LinkReport> {
             },
             age: Duration::from_millis(bytes.try_get_u64_le().ok()?),
             round_trip: Duration::from_micros(bytes.try_get_u32_le().ok()?.into()),
-            forwards: *bytes.first()? != 0,
+            forwards: bytes.try_get_u8().ok()? != 0,
         };
-        report.extra_detours |= bytes.try_get_u8().ok()? == FORWARDS_EXTRA;
         report.links.insert(to, link);
     }
     Some(report)
@@ -132,14 +127,7 @@ mod tests {
             forwards: state == LinkState::Direct,
         };
         let (detours, links) = (DetourMode::Anywhere, [(NodeId(2), link)].into());
-        DetourMessage::Report(
-            NodeId(1),
-            LinkReport {
-                detours,
-                extra_detours: link.forwards,
-                links,
-            },
-        )
+        DetourMessage::Report(NodeId(1), LinkReport { detours, links })
     }
 
     #[test]
@@ -154,6 +142,12 @@ mod tests {
         ] {
             assert_eq!(DetourMessage::decode(encode(message.clone())), Some(message));
         }
+    }
+
+    #[test]
+    fn a_link_that_forwards_ends_with_the_byte_that_the_last_release_expects() {
+        assert_eq!(encode(report(LinkState::Direct)).last(), Some(&2));
+        assert_eq!(encode(report(LinkState::Down)).last(), Some(&0));
     }
 
     #[test]

@@ -76,7 +76,7 @@ impl PeerLink {
     ) -> Option<Candidate> {
         let in_use = [extras, &[self.forwarder()?]].concat();
         let blocked = self.residency.count_blocked(self.node, &in_use);
-        if blocked == 0 || !shared.detours.reports.current().get(&self.node)?.0.extra_detours {
+        if blocked == 0 || !shared.detours.reports.current().contains_key(&self.node) {
             return None;
         }
         let mut candidates = self.list_candidates(shared, failures);

@@ -111,7 +111,6 @@ impl MultiLogCluster {
             report_age: Duration::ZERO,
             forwards: true,
             allows_any_forwarder: false,
-            extra_detours: true,
         }
     }
 
