@@ -42,6 +42,8 @@ pub(crate) struct Context {
     pub(crate) closes_old_window: bool,
     /// X8: whether this node, as the leader, waits for departing members to drain.
     pub(crate) awaits_drains: bool,
+    /// N6, C5, D17: whether this node uses relays, witnesses and endorsements.
+    pub(crate) uses_relays: bool,
     last_write: WriteId,
     persisted: WriteId,
     outputs: VecDeque<Output>,
@@ -64,6 +66,7 @@ impl Context {
             write_within: None,
             closes_old_window: true,
             awaits_drains: true,
+            uses_relays: true,
             last_write: WriteId(0),
             persisted: WriteId(0),
             outputs: VecDeque::new(),
@@ -176,6 +179,7 @@ impl Context {
             rng: _,
             closes_old_window: _,
             awaits_drains: _,
+            uses_relays: _,
             log,
             configurations,
             paths,

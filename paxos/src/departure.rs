@@ -6,7 +6,7 @@
 //!
 //! Only the member knows whether a command is in flight, because a heartbeat response can overtake a `Forward`. It has
 //! no message of its own for this: it reports the new configuration as in force only once it has drained. The leader
-//! sees no difference from a member that learns slowly, so nodes without this rule work with both sides of it.
+//! sees no difference from a member that learns slowly.
 
 use alloc::collections::BTreeSet;
 

@@ -42,7 +42,6 @@ pub struct WriteId(pub u64);
 
 /// An action that the node must perform. Outputs must be performed in order, and none may be ignored.
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 pub enum Output {
     /// Make records durable, then send the messages that depend on them.
     Write(Write),

@@ -5,8 +5,7 @@
 //! sends its own promise with its request, and asks other members to send theirs to the leader too. This is the route
 //! of a witnessed write (C5) in reverse, and takes the same time.
 //!
-//! The leader still starts a round for every request. If an endorsement is lost, or a member runs an older build, that
-//! round confirms the read.
+//! The leader still starts a round for every request. If an endorsement is lost, that round confirms the read.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

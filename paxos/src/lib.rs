@@ -68,8 +68,6 @@
 //!
 //! The meaning of commands and the detection of duplicates (X1) belong to the state machine, not to this crate.
 //!
-//! `deprecated` adapts the items of earlier releases to the current ones. Nothing else depends on it.
-//!
 //! [`Input`]: effect::Input
 //! [`Output`]: effect::Output
 #![no_std]
@@ -92,7 +90,6 @@ mod codec;
 mod configurations;
 mod context;
 mod departure;
-mod deprecated;
 pub mod effect;
 mod election;
 mod endorsement;
@@ -149,7 +146,6 @@ pub use ballot::{Ballot, Slot};
 pub use change::{ChangeRejection, ConfigChange, RiskWaivers};
 pub use codec::{CodecError, EncodedChunks};
 pub use configurations::Configurations;
-pub use deprecated::*;
 pub use effect::{
     DiskSpace, Entry, JournalEntry, Outcome, Record, RejectionReason, RequestId, UnknownOutcome, WriteId,
 };
@@ -160,7 +156,6 @@ pub use local_reads::{ReadLeaseDenial, ReadLeaseOptions, ReadLeaseStatus};
 pub use message::{ClusterId, MemberId, MessagePriority, SnapshotId, Vote};
 pub use numbering::next_process_number;
 pub use options::{Options, RecoveredState};
-pub use paths::PeerPath;
 pub use queries::{LeaderQuery, QueryOrigin};
 pub use replica::{Replica, WakeReason};
 pub use status::{MemberProgress, ReplicaRole, Status};

@@ -14,8 +14,6 @@ pub use crate::member::{ClusterId, MemberId};
 use crate::value::{Command, Value};
 use crate::watermark::DiskWatermark;
 
-pub use crate::deprecated::in_message::*;
-
 /// A vote that an acceptor reports in a promise.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Vote {
@@ -62,8 +60,7 @@ pub struct Canvass {
 }
 
 impl Canvass {
-    /// E9, E17: the flag in `attempt` which reports that the leader's port is closed or its host is silent. An older
-    /// build echoes it as part of the number, and applies its election timeout.
+    /// E9, E17: the flag in `attempt` which reports that the leader's port is closed or its host is silent.
     pub const PORT_CLOSED: u64 = 1 << 63;
 
     /// Returns whether the request has the flag [`Canvass::PORT_CLOSED`].
@@ -74,9 +71,8 @@ impl Canvass {
 }
 
 /// E11: a step of the pre-vote before a leadership transfer, as a tag in the `attempt` of a [`Canvass`] or a
-/// [`CanvassReply`]. An older build echoes the tag as part of the number.
+/// [`CanvassReply`].
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum TransferStep {
     /// The leader asks its successor to poll the members.
     Request = 1,
@@ -340,8 +336,7 @@ pub struct ReadIndexReply {
     pub result: Result<Slot, RejectionReason>,
 }
 
-/// D10: a read lease, which guarantees that no slot above `prefix` is applied anywhere until it expires. Since wire
-/// version 10.
+/// D10: a read lease, which guarantees that no slot above `prefix` is applied anywhere until it expires.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ReadLease {
     /// The start of the lease, on the receiver's clock. The leader copies this timestamp from one of the receiver's
@@ -353,7 +348,7 @@ pub struct ReadLease {
     pub prefix: Slot,
 }
 
-/// K2: a query that only the leader may answer. Since wire version 6, like its response.
+/// K2: a query that only the leader may answer.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Ask {
     /// The boot ID of the requesting process.

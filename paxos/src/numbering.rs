@@ -16,7 +16,7 @@ const TAG_MODULUS: u64 = 10_000_000;
 /// The size of the range of process numbers that belongs to one incarnation.
 const PROCESS_RANGE: u64 = 1 << 40;
 
-/// The start of the first range. Version 0.3 and earlier use the Unix time in microseconds, which is below it.
+/// The start of the first range. Data of release 0.3 or earlier has Unix times in microseconds, which are below it.
 const FIRST_PROCESS_NUMBER: u64 = 1 << 54;
 
 /// The wall clock's resolution within a range. Half of a range then lasts until the year 2144.

@@ -15,19 +15,11 @@ const ASSUMED_ROUND_TRIP: Duration = Duration::from_millis(50);
 /// A peer is distant if its round trip exceeds this many batch intervals.
 const DISTANT_BATCH_INTERVALS: u32 = 4;
 
-/// The properties of the network path to a peer.
-#[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
-pub struct PeerPath {
-    /// Smoothed round trip.
-    pub round_trip: Duration,
-    /// N6: whether the peer's build supports relaying, both as a relay and as a receiver.
-    pub relays: bool,
-}
-
 /// The paths to all peers.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct PeerPaths {
-    known: Vec<(NodeId, PeerPath)>,
+    /// The smoothed round trip of each measured peer.
+    known: Vec<(NodeId, Duration)>,
     /// E14: the known peers that have stopped responding since their last measurement.
     down: Vec<NodeId>,
     /// N1: the last time at which a message may have been lost. It starts as the process's start time.
@@ -43,11 +35,11 @@ impl PeerPaths {
         }
     }
 
-    pub(crate) fn update(&mut self, node: NodeId, path: PeerPath) {
+    pub(crate) fn update(&mut self, node: NodeId, round_trip: Duration) {
         self.down.retain(|peer| *peer != node);
         match self.known.iter_mut().find(|(peer, _)| *peer == node) {
-            Some(entry) => entry.1 = path,
-            None => self.known.push((node, path)),
+            Some(entry) => entry.1 = round_trip,
+            None => self.known.push((node, round_trip)),
         }
     }
 
@@ -72,13 +64,11 @@ impl PeerPaths {
         self.down.contains(&node)
     }
 
-    fn to(&self, node: NodeId) -> Option<PeerPath> {
-        self.known.iter().find(|(peer, _)| *peer == node).map(|(_, path)| *path)
-    }
-
-    /// N6: returns whether the node supports relaying.
-    pub(crate) fn relays(&self, node: NodeId) -> bool {
-        self.to(node).is_some_and(|path| path.relays)
+    fn to(&self, node: NodeId) -> Option<Duration> {
+        self.known
+            .iter()
+            .find(|(peer, _)| *peer == node)
+            .map(|(_, round_trip)| *round_trip)
     }
 
     /// N1: records that a connection has closed.
@@ -100,20 +90,25 @@ impl PeerPaths {
 impl Context {
     /// Returns the last measured round trip to a peer.
     pub(crate) fn round_trip(&self, node: NodeId) -> Duration {
-        self.paths.to(node).map_or(ASSUMED_ROUND_TRIP, |path| path.round_trip)
+        self.paths.to(node).unwrap_or(ASSUMED_ROUND_TRIP)
+    }
+
+    /// N6: returns whether `node` may be a relay, or be served by one. That needs a measured path.
+    pub(crate) fn relays_to(&self, node: NodeId) -> bool {
+        self.uses_relays && self.paths.to(node).is_some()
     }
 
     /// Returns whether a round trip to `peer` takes so long that it pays to save one with extra messages (C5, D17).
     pub(crate) fn is_distant(&self, peer: MemberId) -> bool {
         let threshold = self.options.batch_interval * DISTANT_BATCH_INTERVALS;
-        self.paths.relays(peer.node) && self.round_trip(peer.node) > threshold
+        self.relays_to(peer.node) && self.round_trip(peer.node) > threshold
     }
 
     /// E14: returns the longest round trip to a peer that responds. A phase that needs all of them takes this long.
     pub(crate) fn longest_round_trip(&self) -> Duration {
         let PeerPaths { known, down, .. } = &self.paths;
         let live = known.iter().filter(|(peer, _)| !down.contains(peer));
-        live.map(|(_, path)| path.round_trip)
+        live.map(|(_, round_trip)| *round_trip)
             .max()
             .unwrap_or(ASSUMED_ROUND_TRIP)
     }

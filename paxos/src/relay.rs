@@ -154,7 +154,7 @@ impl LeaderState {
         let own = cx.region(cx.me());
         let shares = |member: MemberId| {
             let region = cx.region(member);
-            let able = cx.paths.relays(member.node) && region.is_some() && region != own && self.is_alive(cx, member);
+            let able = cx.relays_to(member.node) && region.is_some() && region != own && self.is_alive(cx, member);
             let bypass_until = self
                 .followers
                 .get(member)
@@ -297,7 +297,7 @@ impl LeaderState {
         });
 
         for (peer, others) in routes {
-            let names_witnesses = !witnesses.is_empty() && cx.paths.relays(peer.node);
+            let names_witnesses = !witnesses.is_empty() && cx.relays_to(peer.node);
             let named = if origins.contains(&peer) { checksum } else { None };
             let plain = others.is_empty() && !names_witnesses && named.is_none();
             let relay = message::Relay {

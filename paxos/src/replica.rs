@@ -185,7 +185,7 @@ impl Replica {
             }
             Input::SnapshotRefused { snapshot } => self.on_snapshot_refused(snapshot),
             Input::Space(level) => self.on_space(level),
-            Input::Path { node, path } => self.cx.paths.update(node, path),
+            Input::Path { node, round_trip } => self.cx.paths.update(node, round_trip),
             Input::MessagesLost { node } => self.on_connection_loss(node),
             Input::TransferLeadership { id, to } => self.on_transfer_request(id, to),
             Input::Reluctance(reluctance) => self.cx.options.reluctance = reluctance,
@@ -205,6 +205,7 @@ impl Replica {
             Input::ClockDifference(parts) => self.on_clock_difference(parts),
             Input::LeaveOldWindowOpen => self.cx.closes_old_window = false,
             Input::RetireWithoutDrain => self.cx.awaits_drains = false,
+            Input::DisableRelays => self.cx.uses_relays = false,
             Input::Tick => self.on_tick(),
         }
     }

@@ -2,9 +2,9 @@
 //!
 //! To add a message, define its content in [`message`], add a row to the table, and handle it in `Replica::on_message`.
 //!
-//! A *required* message needs a new wire version, because a peer rejects an unknown tag. An *optional* message is one
-//! that a peer may ignore without harm, and needs none: its bytes are those of a [`Told`] for a process that cannot
-//! exist, which every build drops unless it knows the message.
+//! A new *required* message needs a new wire version, and must not be sent to a peer below it, which rejects the
+//! unknown tag. An *optional* message is one that a peer may ignore without harm, and needs no version: its bytes are
+//! those of a [`Told`] for a process that cannot exist, which every build drops unless it knows the message.
 
 use core::fmt;
 
@@ -36,10 +36,10 @@ pub struct Envelope {
 /// Declares [`Message`], its properties and its encoding.
 macro_rules! messages {
     (
-        required { $($tag:literal $since:literal $priority:ident $name:ident $fields:tt)+ }
-        optional { $($opt_tag:literal $opt_since:literal $opt_priority:ident $opt_name:ident $opt_fields:tt)+ }
+        required { $($tag:literal $priority:ident $name:ident $fields:tt)+ }
+        optional { $($opt_tag:literal $opt_priority:ident $opt_name:ident $opt_fields:tt)+ }
     ) => {
-        messages!(@all $($since $priority $name $fields)+ $($opt_since $opt_priority $opt_name $opt_fields)+);
+        messages!(@all $($priority $name $fields)+ $($opt_priority $opt_name $opt_fields)+);
 
         impl Field for Message {
             fn put(&self, out: &mut Encoder) {
@@ -63,14 +63,14 @@ macro_rules! messages {
 
         $(impl message::$opt_name {
             /// Returns the response whose bytes encode this optional message.
-            pub(crate) fn to_carrier(self) -> Told {
+            fn to_carrier(self) -> Told {
                 Told { boot: NO_PROCESS, number: $opt_tag, result: Ok(Encoder::contiguous(|out| self.put(out))) }
             }
         })+
 
         impl Message {
             /// Returns the optional message that has the same bytes, if this build knows one.
-            pub(crate) fn decode_optional(&self) -> Option<Message> {
+            fn decode_optional(&self) -> Option<Message> {
                 let Message::Told(Told { boot: NO_PROCESS, number, result: Ok(fields) }) = self else {
                     return None;
                 };
@@ -81,23 +81,14 @@ macro_rules! messages {
             }
         }
     };
-    (@all $($since:literal $priority:ident $name:ident { $($field:ident),+ })+) => {
+    (@all $($priority:ident $name:ident { $($field:ident),+ })+) => {
         /// A message between two nodes.
         #[derive(Clone, PartialEq)]
-        #[non_exhaustive]
         pub enum Message {
             $(#[doc = concat!("See [`message::", stringify!($name), "`].")] $name(message::$name),)+
         }
 
         impl Message {
-            /// Returns the first wire version that accepts this message. It must not be sent to an older peer.
-            #[must_use]
-            pub fn since(&self) -> u16 {
-                match self {
-                    $(Message::$name(_) => $since,)+
-                }
-            }
-
             /// Returns the priority, which selects the stream that carries the message.
             #[must_use]
             pub fn priority(&self) -> MessagePriority {
@@ -127,44 +118,44 @@ macro_rules! messages {
     };
 }
 
-// Each row has the tag, the first wire version, the priority, and the fields in their order on the wire.
+// Each row has the tag, the priority, and the fields in their order on the wire.
 messages! {
     required {
-        1   5   Control      Canvass { attempt, chosen, remembered }
-        2   5   Control      CanvassReply { attempt, granted, promised, chosen, remembered, others }
-        3   5   Control      Prepare { ballot, from, release, remembered }
-        4   5   Control      Promise { ballot, from, to, votes, chosen, trimmed }
-        5   5   Replication  Accept { ballot, slot, value, chosen }
-        6   5   Control      Accepted { ballot, slot }
-        7   5   Control      Reject { ballot, promised }
-        8   5   Control      Decided { ballot, chosen }
-        9   5   Replication  Commit { ballot, chosen }
-        10  5   Control      Heartbeat {
+        1   Control      Canvass { attempt, chosen, remembered }
+        2   Control      CanvassReply { attempt, granted, promised, chosen, remembered, others }
+        3   Control      Prepare { ballot, from, release, remembered }
+        4   Control      Promise { ballot, from, to, votes, chosen, trimmed }
+        5   Replication  Accept { ballot, slot, value, chosen }
+        6   Control      Accepted { ballot, slot }
+        7   Control      Reject { ballot, promised }
+        8   Control      Decided { ballot, chosen }
+        9   Replication  Commit { ballot, chosen }
+        10  Control      Heartbeat {
             ballot, round, chosen, horizon, everywhere, healthy, oldest, pulse, remembered, others
         }
-        11  5   Control      HeartbeatAck { ballot, round, chosen, flushed, extent, echo }
-        12  5   Replication  Forward { ballot, number, commands }
-        13  5   Control      ForwardRefused { ballot, boot, reason, sequences }
-        14  5   Control      ReadIndex { boot, batch }
-        15  5   Control      ReadIndexReply { boot, batch, result }
-        16  5   Bulk         Fetch { from, to }
-        17  5   Bulk         Chosen { from, values, chosen }
-        18  5   Bulk         Trimmed { trimmed }
-        19  5   Bulk         AskSnapshot { least, snapshot, from, count }
-        20  5   Bulk         SnapshotPiece { snapshot, number, last, payload }
-        21  5   Bulk         SnapshotGone { snapshot }
-        22  5   Control      HandOver { release, chosen }
-        30  5   Replication  ForwardChange { ballot, number, change, waivers }
-        31  5   Control      Retired { epoch }
-        32  6   Control      Ask { boot, number, question }
-        33  6   Control      Told { boot, number, result }
-        34  7   Replication  Relay { from, epoch, to, ballot, chosen, proposal, witnesses, named }
-        35  10  Control      ReadLease { since, span, prefix }
+        11  Control      HeartbeatAck { ballot, round, chosen, flushed, extent, echo }
+        12  Replication  Forward { ballot, number, commands }
+        13  Control      ForwardRefused { ballot, boot, reason, sequences }
+        14  Control      ReadIndex { boot, batch }
+        15  Control      ReadIndexReply { boot, batch, result }
+        16  Bulk         Fetch { from, to }
+        17  Bulk         Chosen { from, values, chosen }
+        18  Bulk         Trimmed { trimmed }
+        19  Bulk         AskSnapshot { least, snapshot, from, count }
+        20  Bulk         SnapshotPiece { snapshot, number, last, payload }
+        21  Bulk         SnapshotGone { snapshot }
+        22  Control      HandOver { release, chosen }
+        30  Replication  ForwardChange { ballot, number, change, waivers }
+        31  Control      Retired { epoch }
+        32  Control      Ask { boot, number, question }
+        33  Control      Told { boot, number, result }
+        34  Replication  Relay { from, epoch, to, ballot, chosen, proposal, witnesses, named }
+        35  Control      ReadLease { since, span, prefix }
     }
     optional {
-        1   6   Control      Endorse { leader, boot, batch }
-        2   6   Control      Endorsement { reader, boot, batch, promised }
-        3   6   Control      Withdraw { boot, first, last }
+        1   Control      Endorse { leader, boot, batch }
+        2   Control      Endorsement { reader, boot, batch, promised }
+        3   Control      Withdraw { boot, first, last }
     }
 }
 

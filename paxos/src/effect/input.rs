@@ -12,7 +12,6 @@ use super::{Outcome, Output};
 use crate::ballot::{Ballot, Slot};
 use crate::change::RiskWaivers;
 use crate::message::{MemberId, SnapshotId};
-use crate::paths::PeerPath;
 use crate::queries::QueryOrigin;
 use crate::time::Time;
 use crate::value::Value;
@@ -23,7 +22,6 @@ use crate::wire::Envelope;
 /// Take the input from its queue first, and read its time after that, from a clock that also runs while the machine
 /// is suspended. Leases depend on this (D5).
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Input {
     /// A message arrived.
     Receive(Envelope),
@@ -127,8 +125,8 @@ pub enum Input {
     Path {
         /// The peer.
         node: NodeId,
-        /// The path.
-        path: PeerPath,
+        /// The smoothed round trip.
+        round_trip: Duration,
     },
     /// N1: messages between this node and the peer may have been lost, because a connection closed or a queue was full.
     /// Messages sent from now on either arrive or cause another such input.
@@ -205,12 +203,14 @@ pub enum Input {
     /// D8, for a new replica: the [drift](crate::Replica::clock_difference) that an earlier replica detected. This one
     /// avoids leases until samples refute it.
     ClockDifference(i64),
-    /// For a new replica in a test of mixed versions or of a short log: turns rule L13 off, so that a new leader fills
-    /// no window with no-ops.
+    /// For a new replica in a test: turns rule L13 off, so that a new leader fills no window with no-ops.
     LeaveOldWindowOpen,
     /// For a new replica in a test: turns the leader's part of rule X8 off, so that it retires a configuration without
     /// waiting for departing members.
     RetireWithoutDrain,
+    /// For a new replica in a test against a model that lacks them: turns relays (N6), witnesses (C5) and endorsements
+    /// (D17) off.
+    DisableRelays,
     /// The time given by [`Replica::deadline`](crate::Replica::deadline) was reached.
     Tick,
 }
@@ -232,6 +232,7 @@ impl Input {
                 | Input::ClockDifference(_)
                 | Input::LeaveOldWindowOpen
                 | Input::RetireWithoutDrain
+                | Input::DisableRelays
         )
     }
 }

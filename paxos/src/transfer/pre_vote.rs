@@ -8,9 +8,7 @@
 //! Each vote takes the path of a real one: through the member's disk, and over its link to the successor. Only the
 //! leader keeps state. It counts the votes under its own configurations, and continues to propose meanwhile.
 //!
-//! The steps are `Canvass` and `CanvassReply` messages with a tag in `attempt`. An older build echoes the tag, and
-//! responds only if its disk is trusted and has space, so its echo counts as a vote. If the successor is such a build,
-//! the leader polls the members itself.
+//! The steps are `Canvass` and `CanvassReply` messages with a tag in `attempt`.
 
 use alloc::collections::BTreeMap;
 use alloc::vec;
@@ -103,15 +101,11 @@ impl Replica {
 
     /// Handles a vote or a report. The successor passes votes on, and the leader counts them.
     pub(crate) fn on_transfer_pre_vote_reply(&mut self, from: MemberId, step: TransferStep, reply: &CanvassReply) {
-        let is_echo = matches!(step, TransferStep::Request | TransferStep::Poll);
-        let granted = reply.granted || is_echo;
-        let can_vote = self.would_promise(self.cx.log.chosen().next());
-
         let Some(leading) = self.role.leading_mut() else {
             let attempt = TransferStep::Report.tag(reply.attempt);
-            if matches!(step, TransferStep::Poll | TransferStep::Vote)
+            if step == TransferStep::Vote
                 && let Some((_, leader)) = self.election.leader()
-                && let Some(report) = self.transfer_reply(leader, attempt, granted, Some(from))
+                && let Some(report) = self.transfer_reply(leader, attempt, reply.granted, Some(from))
             {
                 self.cx.send(leader, report);
             }
@@ -125,20 +119,14 @@ impl Replica {
         };
 
         match step {
-            TransferStep::Poll | TransferStep::Vote => {
-                votes.votes.insert(from, granted);
+            TransferStep::Vote => {
+                votes.votes.insert(from, reply.granted);
             }
             TransferStep::Report if from == successor => {
-                let reported = reply.others.iter().map(|(member, _)| (*member, granted));
+                let reported = reply.others.iter().map(|(member, _)| (*member, reply.granted));
                 votes.votes.extend(reported);
             }
-            TransferStep::Request if from == successor => {
-                if can_vote {
-                    votes.votes.insert(self.cx.me(), true);
-                }
-                self.send_pre_vote(TransferStep::Poll.tag(request), self.cx.peers());
-            }
-            TransferStep::Report | TransferStep::Request => {}
+            TransferStep::Report | TransferStep::Request | TransferStep::Poll => {}
         }
     }
 

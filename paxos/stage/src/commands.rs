@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use paxos::effect::Input;
 use paxos::wire::{Envelope, Message};
-use paxos::{DiskSpace, LeaseOptions, PeerPath, ReplicaRole, RiskWaivers};
+use paxos::{DiskSpace, LeaseOptions, ReplicaRole, RiskWaivers};
 use quorum::{NodeId, Role};
 
 use crate::cluster::Cluster;
@@ -22,7 +22,7 @@ cluster SIZE SYSTEM [OPTION..]  new nodes on empty disks; SYSTEM as in `majority
     page N, cache N             the most bytes of votes in a promise, and of applied entries in memory
     timeout N                   the election timeout in milliseconds
     without-L13                 after these: a new leader does not close the window of earlier ones with no-ops
-    with-X8                     after that: a leader delays a retirement until the departing members have drained
+    without-X8                  after that: a leader does not wait for departing members to drain
     untimed                     at the end, for scenarios: only commands about time wake a node, clients wait for ever, journals
                                 are trimmed at once, and a node that starts needs no peer to confirm its disk (A10)
 lease SPAN DRIFT                all nodes restart with leases of that length, and clocks that are wrong by so many parts in a
@@ -55,7 +55,7 @@ port-closed N PEER MIN          the same; no other node has a reluctance below M
 host-silent N PEER              N is notified that PEER's host answers no probes, whether or not that is true
 measure N PEER SPAN             N finds that its round trip to PEER takes so long
 path-down N PEER                N finds that PEER does not respond, until the next `measure`
-relays N                        N finds that all others pass on what it sends them for their region; 1 and 2 are in one, 3 and 4, …
+relays N                        N measures 50ms to all others, and so uses relays; the regions are 1 and 2, 3 and 4, …
 relays N FAR SPAN               the same; the round trip to nodes from FAR on takes so long
 
 crash N / restart N             memory and unfinished writes are lost / starts from its disk
@@ -193,7 +193,7 @@ impl Cluster {
             ("port-closed", [peer]) => self.report_closed_port(name, self.name(peer)?, 0),
             ("port-closed", [peer, min]) => self.report_closed_port(name, self.name(peer)?, number(min)?),
             ("host-silent", [peer]) => self.report_silent_host(name, self.name(peer)?),
-            ("measure", [peer, long]) => self.measure(name, self.name(peer)?, parse_duration(long)?, false),
+            ("measure", [peer, long]) => self.measure(name, self.name(peer)?, parse_duration(long)?),
             ("relays", []) => self.relays(name, u64::MAX, Duration::ZERO),
             ("relays", [far, long]) => self.relays(name, self.name(far)?, parse_duration(long)?),
             ("crash", []) => self.crash(name),
@@ -304,15 +304,15 @@ impl Cluster {
         Ok(())
     }
 
-    fn measure(&mut self, name: u64, peer: u64, round_trip: Duration, relays: bool) {
-        let (node, path) = (NodeId(peer), PeerPath { round_trip, relays });
-        self.step(name, Input::Path { node, path });
+    fn measure(&mut self, name: u64, peer: u64, round_trip: Duration) {
+        let node = NodeId(peer);
+        self.step(name, Input::Path { node, round_trip });
     }
 
     fn relays(&mut self, name: u64, far: u64, long: Duration) {
         for peer in self.names() {
             let round_trip = if peer >= far { long } else { Duration::from_millis(50) };
-            self.measure(name, peer, round_trip, true);
+            self.measure(name, peer, round_trip);
         }
     }
 

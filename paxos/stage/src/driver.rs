@@ -126,7 +126,6 @@ impl Cluster {
                 }
                 self.record(name, Step::Reported(event));
             }
-            other => unreachable!("the driver must perform every output: {other:?}"),
         }
     }
 

@@ -132,7 +132,6 @@ impl Notation {
             }
             Message::SnapshotGone(_) => "SnapshotGone of any slot".to_owned(),
             Message::Retired(it) => format!("Retired by epoch {}", it.epoch),
-            other => format!("{other:?}"),
         }
     }
 

@@ -19,10 +19,9 @@ pub struct ClusterSetup {
     pub seed: u64,
     /// Whether timeouts are disabled, so that a scenario needs only the commands that lead to its violation.
     pub(crate) untimed: bool,
-    /// Whether new leaders follow L13, as in the product. A test opts out if the no-ops would hide what it shows.
+    /// Whether new leaders follow L13, as in the product. A test opts out only if that would hide its mutant.
     pub(crate) closes_old_window: bool,
-    /// Whether leaders wait for departing members (X8), as in the product. A test opts in, because the wait only delays
-    /// a retirement, and the earliest one is the hardest case for the other rules.
+    /// Whether leaders wait for departing members (X8), as in the product. The same applies.
     pub(crate) awaits_drains: bool,
     election_timeout: Duration,
     max_log_slots: u64,
@@ -69,7 +68,7 @@ impl FromStr for ClusterSetup {
     fn from_str(text: &str) -> Result<ClusterSetup, ParseError> {
         let mut words: Vec<&str> = text.split_whitespace().collect();
         let untimed = words.pop_if(|last| *last == "untimed").is_some();
-        let awaits_drains = words.pop_if(|last| *last == "with-X8").is_some();
+        let awaits_drains = words.pop_if(|last| *last == "without-X8").is_none();
         let closes_old_window = words.pop_if(|last| *last == "without-L13").is_none();
         let mut option = |name: &str, usual: u32| match words.windows(2).position(|pair| pair[0] == name) {
             Some(at) => number(words.drain(at..at + 2).as_slice()[1]),

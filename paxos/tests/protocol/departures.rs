@@ -17,17 +17,13 @@ fn delayed_command_succeeds(cluster: &mut Cluster) -> bool {
 
 #[test]
 fn the_leader_waits_for_the_commands_of_a_departing_member() {
-    check(
-        "3 majority alpha 2 with-X8",
-        Mutant::RetiredUndrained,
-        delayed_command_succeeds,
-    );
+    check("3 majority alpha 2", Mutant::RetiredUndrained, delayed_command_succeeds);
 }
 
 #[test]
 fn a_departing_member_reports_the_change_only_when_it_has_drained() {
     check(
-        "3 majority alpha 2 with-X8",
+        "3 majority alpha 2",
         Mutant::DrainReportedEarly,
         delayed_command_succeeds,
     );
@@ -35,7 +31,7 @@ fn a_departing_member_reports_the_change_only_when_it_has_drained() {
 
 #[test]
 fn a_departing_member_rejects_new_commands() {
-    let mut cluster = Cluster::new("3 majority alpha 2 with-X8".parse().unwrap());
+    let mut cluster = Cluster::new("3 majority alpha 2".parse().unwrap());
     play(&mut cluster, "quietly elect 1; run 1s 1 1000");
     play(&mut cluster, "change 1 majority of 1 2; deliver");
     assert!(status(&mut cluster, 3).may_stop.is_none());
@@ -49,7 +45,7 @@ fn a_departing_member_rejects_new_commands() {
 
 #[test]
 fn a_member_that_never_drains_is_removed_after_a_timeout() {
-    let mut cluster = Cluster::new("3 majority alpha 2 with-X8".parse().unwrap());
+    let mut cluster = Cluster::new("3 majority alpha 2".parse().unwrap());
     play(&mut cluster, "quietly elect 1; run 1s 1 1000");
     play(&mut cluster, "propose 3 lost; delay 3->1 Forward");
     play(&mut cluster, "change 1 majority of 1 2; deliver");

@@ -6,7 +6,6 @@ mod changes;
 mod chaos;
 mod codec;
 mod departures;
-mod deprecated;
 mod endorsements;
 mod late_writes;
 mod learned;

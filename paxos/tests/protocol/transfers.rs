@@ -1,10 +1,8 @@
 //! Voluntary leadership transfers under faults that heartbeats do not reveal (E11 to E13, E15, E16).
 
 use paxos::effect::Input;
-use paxos::message::{CanvassReply, TransferStep};
 use paxos::mutant::Mutant;
-use paxos::wire::{Envelope, Message};
-use paxos::{Ballot, DiskWatermark, PREFERRED_SUCCESSOR, ReplicaRole};
+use paxos::{PREFERRED_SUCCESSOR, ReplicaRole};
 use stage::Cluster;
 
 use crate::scenario::{check, play, recovers, split, status};
@@ -163,45 +161,4 @@ fn a_paused_leader_gives_way() {
             .handle_input(paxos::Time::ZERO, Input::PauseValues(true));
         recovers(cluster, 2)
     });
-}
-
-/// Delivers all messages. Node `old` denies every step of a transfer's pre-vote, like a build that knows no such step.
-fn deliver_with_old_build(cluster: &mut Cluster, old: u64) {
-    while !cluster.network.is_empty() {
-        let mut envelope = cluster.network.remove(0);
-        if let Message::Canvass(request) = &envelope.message
-            && TransferStep::of(request.attempt).is_some()
-            && envelope.to.node.0 == old
-        {
-            let message = Message::CanvassReply(CanvassReply {
-                attempt: request.attempt,
-                granted: false,
-                promised: Ballot::ZERO,
-                chosen: request.chosen,
-                remembered: DiskWatermark::default(),
-                others: Vec::new(),
-            });
-            envelope = Envelope {
-                from: envelope.to,
-                to: envelope.from,
-                message,
-                ..envelope
-            };
-        }
-        cluster.deliver(envelope);
-    }
-}
-
-#[test]
-fn an_older_build_can_be_the_successor_or_a_voter() {
-    for old in [2, 3] {
-        check("5 counts 4/2", Mutant::TransferWithoutPreVote, |cluster| {
-            play(cluster, "crash 5; space 4 none; hand-over 1 2");
-            deliver_with_old_build(cluster, old);
-            let has_stayed = leads(cluster, 1);
-            play(cluster, "space 4 ample; tick 1 300ms");
-            deliver_with_old_build(cluster, old);
-            has_stayed && leads(cluster, 2)
-        });
-    }
 }
