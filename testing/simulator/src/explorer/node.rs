@@ -14,8 +14,8 @@ use bytes::Bytes;
 use paxos::effect::{Input, Output, Write};
 use paxos::wire::{Envelope, Message};
 use paxos::{
-    Ballot, ClusterId, CommandId, Entry, Event, Options, PeerPath, Record, Replica, ReplicaRole, RequestId,
-    RiskWaivers, Slot, Time, message,
+    Ballot, ClusterId, CommandId, Entry, Event, Options, Record, Replica, ReplicaRole, RequestId, RiskWaivers, Slot,
+    Time, message,
 };
 use quorum::Configuration;
 
@@ -122,14 +122,12 @@ impl Node {
         node.replica.handle_input(NOW, Input::LeaveOldWindowOpen);
         // Time stands still here, so the wait of X8 would never time out.
         node.replica.handle_input(NOW, Input::RetireWithoutDrain);
+        // The explorer checks votes that go directly between a leader and an acceptor.
+        node.replica.handle_input(NOW, Input::DisableRelays);
         for peer in NodeIndex::all(node.environment.nodes).filter(|peer| *peer != host) {
-            let path = PeerPath {
-                round_trip: Duration::ZERO,
-                relays: false,
-            };
             let input = Input::Path {
                 node: peer.node(),
-                path,
+                round_trip: Duration::ZERO,
             };
             node.step(input, facts);
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use paxos::effect::{Input, Output};
 use paxos::wire::{Envelope, Message};
-use paxos::{DiskSpace, MemberId, Outcome, PeerPath, Slot, WriteId};
+use paxos::{DiskSpace, MemberId, Outcome, Slot, WriteId};
 
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
@@ -226,8 +226,6 @@ impl Cluster {
     }
 
     fn on_measure(&mut self, host: NodeIndex) {
-        // The TLA+ model has neither relays nor witnesses.
-        let relays = self.spec.is_none();
         for peer in NodeIndex::all(self.plan.nodes()).filter(|peer| *peer != host) {
             if self.network.is_open(host, peer) && self.network.is_open(peer, host) {
                 let round_trip = self.network.round_trip(host, peer);
@@ -236,7 +234,7 @@ impl Cluster {
                     host,
                     Input::Path {
                         node: peer.node(),
-                        path: PeerPath { round_trip, relays },
+                        round_trip,
                     },
                 );
             }
