@@ -142,8 +142,8 @@ impl Assessment {
         Err(Refusal { findings })
     }
 
-    /// Returns the risks that a client has accepted implicitly if it can name only those with a waiver. Such a client
-    /// judges the fault tolerance of `log`, which it changes, by itself. It knows nothing about other logs.
+    /// Returns the risks that a client of etcd's member API accepts implicitly, because it cannot name any. It judges
+    /// the fault tolerance of `log`, which it changes, by itself. It knows nothing about other logs.
     #[must_use]
     pub fn risks_judged_by_client(&self, log: &str) -> Vec<Risk> {
         let own = self.findings.iter().filter(|finding| finding.log == log);

@@ -10,7 +10,7 @@ use super::{Assessment, Problem, Risk};
 pub struct AssessmentReport {
     /// The findings. One that several keyspaces share is listed once.
     pub findings: Vec<FindingReport>,
-    /// The warnings, grouped in the same way. Nodes of 0.6 send none.
+    /// The warnings, grouped in the same way.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<WarningReport>,
     /// The keyspaces whose members would change as a result, grouped by the change.

@@ -92,7 +92,7 @@ impl Risk {
         }
     }
 
-    /// Returns whether the core has a waiver for this risk. Nodes without the assessment know no other risks.
+    /// Returns whether the core has a waiver for this risk.
     #[must_use]
     pub fn has_waiver(self) -> bool {
         matches!(self, Risk::Behind | Risk::OneDisk | Risk::OneZone)

@@ -450,7 +450,7 @@ fn accepting_a_future_outage_does_not_permit_an_immediate_one() {
 }
 
 #[test]
-fn an_older_client_accepts_only_the_risks_that_it_has_seen() {
+fn an_etcd_client_accepts_only_the_risks_that_it_has_seen() {
     let admit = |assessment: &Assessment| assessment.admit(&assessment.risks_judged_by_client("default"));
     let shared = Cluster::new("abc").with_orders("").assess(remove(3));
     assert_eq!(shared.report("default").findings[0].keyspaces, ["default", "orders"]);

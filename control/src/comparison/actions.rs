@@ -136,7 +136,7 @@ impl Comparator {
         let is_unconfirmed = hashed < self.record.mismatch_slot.max(self.record.trusted_slot);
 
         // Hashes are comparable only within one release, so a missing one waits for the end of an upgrade.
-        !view.peers.is_empty() && (is_old || is_unconfirmed || (is_missing && !self.do_releases_differ(view)))
+        !view.peers.is_empty() && (is_old || is_unconfirmed || (is_missing && !self.do_releases_differ()))
     }
 
     /// Returns the slot up to which the journal is trimmed, if the repair may begin.
@@ -146,7 +146,7 @@ impl Comparator {
         }
 
         let basis = self
-            .find_majority(view)
+            .find_majority()
             .or_else(|blocker| self.find_trusted_peer().ok_or(blocker))?;
 
         // Otherwise this state may be the only copy of acknowledged writes, and no snapshot would reach the journal.
@@ -175,8 +175,8 @@ impl Comparator {
     }
 
     /// The mismatch is already decided, so entries that the majority has fetched since do not matter.
-    fn find_majority(&self, view: &ComparisonView) -> Result<RepairBasis, RepairBlocker> {
-        if self.do_releases_differ(view) {
+    fn find_majority(&self) -> Result<RepairBasis, RepairBlocker> {
+        if self.do_releases_differ() {
             return Err(RepairBlocker::ReleasesDiffer);
         }
 

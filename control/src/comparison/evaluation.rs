@@ -71,7 +71,7 @@ impl Comparator {
 
         for own in digests {
             let tally = self.tally(own, |report| &report.digests);
-            self.record_mismatches(&tally, view);
+            self.record_mismatches(&tally);
             // A peer that has stopped applying keeps matching at an old slot.
             let is_current = own.slot > self.digests_agreed_slot || own.slot == self.applied();
             if tally.is_unanimous && is_current && self.record.state.mismatches.is_empty() {
@@ -81,7 +81,7 @@ impl Comparator {
         }
 
         if let Some(rows) = &rows {
-            self.record_mismatches(rows, view);
+            self.record_mismatches(rows);
             let record = &mut self.record;
             record.state.is_independent |= rows.is_won() || rows.is_unanimous;
 
@@ -182,9 +182,9 @@ impl Comparator {
         }
     }
 
-    fn record_mismatches(&mut self, tally: &Tally, view: &ComparisonView) {
+    fn record_mismatches(&mut self, tally: &Tally) {
         // During an upgrade, the majority only shows which release is more common.
-        self.record.state.is_outvoted |= tally.is_lost() && !self.do_releases_differ(view);
+        self.record.state.is_outvoted |= tally.is_lost() && !self.do_releases_differ();
 
         for peer in tally.peers.keys().filter(|peer| !tally.matches(**peer)) {
             let found = Mismatch::new(self.reports[peer].state, tally.own.slot);

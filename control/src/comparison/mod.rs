@@ -48,8 +48,6 @@ pub struct ComparisonView {
     pub peers: BTreeSet<NodeId>,
     /// Those of them that do not vote.
     pub learners: BTreeSet<NodeId>,
-    /// Whether one of them runs a release that sends no reports.
-    pub has_outdated_peer: bool,
     /// Whether this replica leads.
     pub is_leader: bool,
     /// Whether this replica is up to date, and the log commits.
@@ -273,11 +271,8 @@ impl Comparator {
         self.record.state.rows.map_or(0, |rows| rows.slot)
     }
 
-    fn do_releases_differ(&self, view: &ComparisonView) -> bool {
-        view.has_outdated_peer
-            || self
-                .reports
-                .values()
-                .any(|report| report.release != self.record.state.release)
+    fn do_releases_differ(&self) -> bool {
+        let own = &self.record.state.release;
+        self.reports.values().any(|report| report.release != *own)
     }
 }

@@ -22,13 +22,13 @@ pub enum PromotionPlan {
 
 impl PromotionPlan {
     /// Returns the plan for the admitted `member`. `genesis` is the cluster's first configuration, and `is_new` is
-    /// [`Admission::is_new`](super::Admission::is_new) if the admitting node's build reports it.
+    /// [`Admission::is_new`](super::Admission::is_new).
     #[must_use]
-    pub fn after_admission(genesis: &Configuration, member: &Member, is_new: Option<bool>) -> PromotionPlan {
+    pub fn after_admission(genesis: &Configuration, member: &Member, is_new: bool) -> PromotionPlan {
         let initial = genesis.member(member.node);
         if member.role.votes() || initial.is_some_and(|initial| initial.role == Role::Learner) {
             PromotionPlan::KeepsRole
-        } else if is_new.unwrap_or(initial.is_none()) {
+        } else if is_new {
             PromotionPlan::Due
         } else {
             PromotionPlan::StaysLearner

@@ -228,18 +228,16 @@ fn the_vote_of_an_earlier_disk_does_not_complete_a_promotion() {
 fn only_a_learner_that_has_never_run_promotes_itself() {
     let genesis = cluster("majority", "aaaA").default.configurations.remove(0);
     for (node, region, is_new, plan) in [
-        (5, 'A', Some(true), PromotionPlan::Due),
-        (5, 'A', None, PromotionPlan::Due),
-        (5, 'A', Some(false), PromotionPlan::StaysLearner),
-        (3, 'A', Some(true), PromotionPlan::Due),
-        (3, 'A', None, PromotionPlan::StaysLearner),
-        (3, 'a', Some(true), PromotionPlan::KeepsRole),
-        (4, 'A', Some(true), PromotionPlan::KeepsRole),
+        (5, 'A', true, PromotionPlan::Due),
+        (5, 'A', false, PromotionPlan::StaysLearner),
+        (3, 'A', true, PromotionPlan::Due),
+        (3, 'a', true, PromotionPlan::KeepsRole),
+        (4, 'A', true, PromotionPlan::KeepsRole),
     ] {
         assert_eq!(
             PromotionPlan::after_admission(&genesis, &member(node, region), is_new),
             plan,
-            "n{node}, {is_new:?}"
+            "n{node}, {is_new}"
         );
     }
 }

@@ -56,16 +56,6 @@ pub struct ServingReport {
 }
 
 impl ServingReport {
-    /// Returns the report that stands for a replica whose build sends none. Such a build enforces no CA on new
-    /// replicas, and must not keep them from joining.
-    #[must_use]
-    pub fn of_outdated_replica() -> ServingReport {
-        ServingReport {
-            has_replica: true,
-            ..ServingReport::default()
-        }
-    }
-
     fn requires_ca(&self) -> bool {
         self.has_replica && matches!(self.ca, TenantCa::Loaded | TenantCa::Unusable)
     }

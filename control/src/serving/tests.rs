@@ -26,7 +26,7 @@ fn move_error(from: &ServingReport, to: &ServingReport) -> Option<ServingError> 
 #[test]
 fn a_new_replica_needs_the_ca_that_any_replica_requires() {
     for required in [Loaded, Unusable] {
-        let reports = [ServingReport::of_outdated_replica(), report(true, required)];
+        let reports = [report(true, Absent), report(true, required)];
         for (own, is_allowed) in [(Absent, false), (Unusable, false), (Loaded, true), (Waived, true)] {
             assert_eq!(may_join(own, &reports), is_allowed, "{own:?}");
             assert_eq!(
@@ -43,11 +43,7 @@ fn only_a_replica_can_tell_that_there_is_no_ca() {
     assert!(!may_join(Absent, &[]));
     assert!(!may_join(Absent, &[report(false, Absent)]));
     assert!(may_join(Loaded, &[]));
-    for replica in [
-        report(true, Absent),
-        report(true, Waived),
-        ServingReport::of_outdated_replica(),
-    ] {
+    for replica in [report(true, Absent), report(true, Waived)] {
         assert!(may_join(Absent, &[replica, report(false, Unusable)]));
     }
 }

@@ -164,7 +164,7 @@ pub enum Reason {
     /// M13: a deletion has sealed the log, and neither it nor an undelete has finished.
     #[error("a deletion has not finished")]
     Deleting,
-    /// The replicas are starting, run an older release, or have not responded in time.
+    /// The replicas are starting, or have not responded in time.
     #[error("no replica has reported its state")]
     NoReport,
     /// The leader's last heartbeat contradicts the connections of the reporting replica.

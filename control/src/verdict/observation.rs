@@ -110,12 +110,12 @@ pub struct ReplicaReport {
     pub has_quota: bool,
     /// The reason why the log rejects writes even if it can commit.
     pub rejects: Option<Reason>,
-    /// M13: whether a deletion has sealed the log. In `rejects`, an older release would take that for an outage.
+    /// M13: whether a deletion has sealed the log. Unlike the reasons in `rejects`, that is no outage.
     #[serde(default)]
     pub is_sealed: bool,
     /// The survival goal.
     pub survive: Option<Survive>,
-    /// The result of comparing the replicas. Older releases omit it.
+    /// The result of comparing the replicas.
     pub consistency: Option<Consistency>,
 }
 

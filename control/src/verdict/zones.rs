@@ -15,7 +15,7 @@ pub struct ZoneReport {
 }
 
 impl ZoneReport {
-    /// The reason while nothing prevents the change, although other changes may come first. Release 0.6 sends it too.
+    /// The reason while nothing prevents the change, although other changes may come first. Peers compare this text.
     pub const PENDING: &str = "the change of the member entry is not committed yet";
 }
 

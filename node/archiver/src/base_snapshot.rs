@@ -59,7 +59,7 @@ pub(super) async fn upload(
         for cluster_id in replaced {
             history.record_replacement_of(cluster_id).await?;
         }
-        put_descriptor_for_older_builds(source, history).await;
+        put_keyspace_descriptor(source, history).await;
         chain.record_recipients(source, history).await?;
         send(
             source,
@@ -84,9 +84,9 @@ pub(super) async fn upload(
 }
 
 /// Writes or repairs `keyspace.json`. H9: no base needs it, so a failure stops nothing.
-pub(super) async fn put_descriptor_for_older_builds(source: &LogSource, history: &History) {
+pub(super) async fn put_keyspace_descriptor(source: &LogSource, history: &History) {
     if let Err(error) = history.put_descriptor(&source.descriptor(history.id())).await {
-        warn!(%error, "failed to check the descriptor that older builds need, will retry");
+        warn!(%error, "failed to check keyspace.json, will retry");
     }
 }
 

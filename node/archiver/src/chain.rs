@@ -34,7 +34,7 @@ pub(super) struct Link {
     last_command: Option<LastCommand>,
     /// The CRC-32C of the uploader's `backup.url`.
     cluster_url: u32,
-    /// The CRC-32C of the uploader's key IDs. Older builds omit it, also from their reports.
+    /// The CRC-32C of the uploader's key IDs. Links of older releases lack it.
     recipients: Option<u32>,
 }
 
@@ -196,7 +196,7 @@ impl Chain {
             // A store that ignores the condition of a put would overwrite the link of another history.
             if exists(bucket, &key).await? || !bucket.create(&key, json.into()).await? {
                 link = read(history, after).await?;
-                // Only a listing shows the keys of an older build.
+                // Only a listing shows the keys of a link that does not record them.
                 let needs_listing = link.recipients.is_none() && source.replica.status().role != Role::Leader;
                 if !verify(source, history, link).await? || needs_listing {
                     return Err(ArchiverError::Behind);

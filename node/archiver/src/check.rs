@@ -9,7 +9,7 @@ use archive::{History, Point};
 use tokio::time::Instant;
 use tracing::{Instrument, warn};
 
-use super::base_snapshot::put_descriptor_for_older_builds;
+use super::base_snapshot::put_keyspace_descriptor;
 use super::error::ArchiverError;
 use super::mutant::{ArchiverMutant, mutated};
 use super::position::Position;
@@ -86,7 +86,7 @@ impl Archiver {
         if history.is_unreadable(&key).await? || !history.put_base_descriptor(base, &descriptor).await? {
             self.record_unreadable(base);
         }
-        put_descriptor_for_older_builds(&self.source, history).await;
+        put_keyspace_descriptor(&self.source, history).await;
         Ok(true)
     }
 

@@ -5,14 +5,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::random::random_u64;
-use engine::peer_versions;
 use quorum::Epoch;
 use status::Role;
 use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, PlacementBackup};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tracing::{debug, warn};
-use transport::wire::KEYSPACES_SINCE;
 
 use super::clock_check::ClockSample;
 use super::error::ArchiverError;
@@ -138,7 +136,6 @@ impl DefaultLog {
         let _turn = self.replacement.lock().await;
         let old = self.current_catalogue().await?.followed;
         if is_outdated(old) {
-            peer_versions::check(&self.replica.status(), KEYSPACES_SINCE, "continuous backups")?;
             // The field only grows (S4), so a replacement leaves most of the range for later ones.
             let range = if old == 0 { u64::MAX } else { (u64::MAX - old) / 16 };
             let cluster = Epoch(old.saturating_add(1 + random_u64() % range.max(1)));

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use archive::{BucketError, UrlError};
-use engine::peer_versions::VersionError;
 use engine::requests::RequestError;
 use paxos::Slot;
 use storage::journal::LoadError;
@@ -29,8 +28,6 @@ pub(super) enum ArchiverError {
     State(#[from] TablesError),
     #[error("the log is not available: {0}")]
     Request(#[from] RequestError),
-    #[error(transparent)]
-    Version(#[from] VersionError),
     #[error("cannot start a thread: {0}")]
     Thread(std::io::Error),
     #[error("the keyspace is stopping, or its state is being replaced")]

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use paxos::Slot;
 use status::NodeStatus;
-use tokio::time::Instant;
 use tracing::info;
 
 use super::error::ArchiverError;
@@ -19,10 +18,8 @@ use super::task::{Archiver, ArchiverRole};
 pub(super) const WAIT: Duration = Duration::from_secs(45);
 /// The same, if a new link shows that an upload is in progress.
 const WAIT_FOR_UPLOAD: Duration = Duration::from_secs(600);
-/// A follower of an older build uploads only in its second round.
+/// The rounds that do not count, because a follower needs them to learn of the wait.
 const EXTRA_ROUNDS: u32 = 2;
-/// Such a follower uploads after 3 s without a report for its URL, and reports an error after 15 s.
-const URL_PERIOD: Duration = Duration::from_secs(7);
 
 /// A leader's wait for entries that it lacks.
 #[derive(Copy, Clone)]
@@ -32,9 +29,6 @@ pub(super) struct EntryWait {
     archived: Slot,
     /// The number of listings that have shown this end of the archive. So an outage of the bucket does not count.
     rounds: u32,
-    /// Whether the report omits its URL, which makes followers of older builds upload. This alternates.
-    pub(super) omits_url: bool,
-    alternated: Instant,
 }
 
 impl Archiver {
@@ -54,13 +48,7 @@ impl Archiver {
             first_link: linked,
             archived,
             rounds: 0,
-            omits_url: true,
-            alternated: Instant::now(),
         });
-        // Each period has at least two rounds.
-        if wait.alternated.elapsed() >= URL_PERIOD.max(self.destination.settings.interval * 3 / 2) {
-            (wait.omits_url, wait.alternated) = (!wait.omits_url, Instant::now());
-        }
         if wait.archived != archived {
             (wait.archived, wait.rounds) = (archived, 0);
         }

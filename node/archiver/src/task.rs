@@ -414,8 +414,7 @@ impl Archiver {
         self.report.head = self.chain.proven_head();
         let url = self.destination.url.clone();
         self.report.awaits_entries_at = self.uploader.entry_wait.map(|_| url.clone());
-        let omits_url = self.uploader.entry_wait.is_some_and(|wait| wait.omits_url) && self.error.is_none();
-        self.report.url = if omits_url { String::new() } else { url };
+        self.report.url = url;
         self.publish_demand();
         if self.role == ArchiverRole::Leader && self.report.backfill != Some(BackfillState::Done) {
             self.report.backfill = self.backfill.map(|_| BackfillState::Pending);

@@ -8,9 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use control::auth_version::AuthVersion;
 use paxos::LeaderQuery;
-use status::NodeStatus;
 use storage::machine::auth::AuthState;
-use transport::wire::GUARDED_QUERIES_SINCE;
 
 use crate::requests::{RequestError, RequestHandle};
 
@@ -33,30 +31,17 @@ pub enum GuardedQueryError {
     Request(#[from] RequestError),
 }
 
-/// Returns whether the leader responds to guarded queries. A query is resent to the next leader, so no connected member
-/// may be too old for them either.
-#[must_use]
-pub fn is_supported(status: &NodeStatus) -> bool {
-    let members = status.members.iter();
-    members
-        .filter(|member| member.node != status.node && (member.connected || status.leader == Some(member.node)))
-        .all(|member| member.spoke >= Some(GUARDED_QUERIES_SINCE))
-}
-
-/// Sends `query` to the leader, guarded by `version` if there is one.
+/// Sends `query` to the leader, guarded by `version`.
 ///
 /// # Errors
 /// [`GuardedQueryError::StaleUsers`] if the leader has other users or roles.
 pub async fn send(
     requests: &RequestHandle,
-    version: Option<AuthVersion>,
+    version: AuthVersion,
     query: Bytes,
     timeout: Duration,
 ) -> Result<Bytes, GuardedQueryError> {
-    let query = match version {
-        Some(AuthVersion(version)) => [TAG, &version.to_le_bytes(), &query].concat().into(),
-        None => query,
-    };
+    let query = [TAG, &version.0.to_le_bytes(), &query].concat().into();
     let response = requests.query_leader(query, timeout).await?;
     (response != STALE)
         .then_some(response)

@@ -83,9 +83,8 @@ impl Migration<'_> {
         findings
     }
 
-    /// Returns whether the node at `endpoint` has a client address for the keyspace, or `None` if it does not report
-    /// that (version 0.2.0).
-    pub(super) fn has_address(&self, endpoint: &str) -> Option<bool> {
+    /// Returns whether the node at `endpoint` has a client address for the keyspace, or `None` if it does not respond.
+    fn has_address(&self, endpoint: &str) -> Option<bool> {
         self.admin.at([endpoint]).send(&calls::has_address(self.name)).ok()
     }
 

@@ -105,31 +105,19 @@ impl Migration<'_> {
             }
             std::thread::sleep(RETRY_DELAY);
         };
-        let (mut unconfirmed, mut outdated) = (Vec::new(), Vec::new());
+        let mut unconfirmed = Vec::new();
         let members = self.live.newest().members().iter();
         for member in members.filter(|member| self.is_placed_in(&member.region)) {
             let node = self.live.nodes.iter().find(|(_, node)| node.node == member.node);
             if !node.is_some_and(|(endpoint, _)| has_applied(endpoint)) {
                 unconfirmed.push(member.name.as_str());
             }
-            if node.is_some_and(|(endpoint, _)| self.has_address(endpoint).is_none()) {
-                outdated.push(member.name.as_str());
-            }
         }
-        for (nodes, consequence) in [
-            (
-                unconfirmed,
-                "not confirmed. A node that is cut off still answers serializable reads with old data",
-            ),
-            (
-                outdated,
-                "an older version, which lets leases expire, and serves a backup even if it is behind",
-            ),
-        ] {
-            if !nodes.is_empty() {
-                self.reporter
-                    .line("warning", &format!("{}: {consequence}", nodes.join(", ")));
-            }
+        if !unconfirmed.is_empty() {
+            let nodes = unconfirmed.join(", ");
+            let risk = "A node that is cut off still answers serializable reads with old data";
+            self.reporter
+                .line("warning", &format!("{nodes}: not confirmed. {risk}"));
         }
     }
 

@@ -74,8 +74,6 @@ impl Migration<'_> {
             )));
         }
         follower.source_revision = mirror.sighting.revision;
-        // Fail before the first change if a node runs version 0.2.0, which lacks this route.
-        follower.read_mirror_page()?;
         if options.dry_run {
             self.reporter
                 .line("next", &format!("run the command without --dry-run to open {name}"));

@@ -1,7 +1,7 @@
 //! # `migration`: migrates a running etcd into a keyspace, for `synod migrate`
 //!
 //! ```text
-//! old etcd ─ watch ─▶ feed ───▶ replicator ─▶ POST /v1/copy ─▶ the keyspace's log: a mirror
+//! old etcd ─ watch ─▶ feed ───▶ replicator ─▶ POST /v1/migration ─▶ the keyspace's log: a mirror
 //!          ─ ranges ▶ scan ─────┘   └─▶ switch: fence, last revision, leases, Open
 //! ```
 //!

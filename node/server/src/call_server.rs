@@ -82,7 +82,7 @@ impl CallServer {
         let (logs, node) = (&self.logs, from.identity.node);
         let request: CallRequest = match serde_json::from_slice(request) {
             Ok(request) => request,
-            Err(error) => return CallResponse::Later(format!("{}: {error}", crate::calls::UNKNOWN_CALL)),
+            Err(error) => return CallResponse::Later(format!("that node cannot decode the request: {error}")),
         };
         let Some(request) = request.for_generation(logs.caller.generation()) else {
             return CallResponse::Later("a recovery has excluded one of the two nodes".to_owned());
@@ -115,14 +115,12 @@ impl CallServer {
             CallRequest::PastVotes(query) => CallResponse::PastVotes(report_votes(logs, node, query)),
             CallRequest::Keyspaces(names) => CallResponse::Keyspaces(self.keyspaces.served_statuses(&names)),
             CallRequest::Reports(ids) => CallResponse::Reports(logs.directory.reports(&ids, &logs.default.status())),
-            CallRequest::ChangeKeyspace(request) => self.keyspaces.serve_forwarded(request, peer, node).await,
             CallRequest::ForwardChange(change) => {
                 let caller = Actor::new(change.caller, change.address);
                 self.keyspaces.serve_forwarded(change.request, &caller, node).await
             }
             CallRequest::MoveLeader(transfer) => leadership::serve_forwarded(logs, node, transfer).await,
             CallRequest::Serving(query) => CallResponse::Serving(self.serving_check.report(&query).await),
-            CallRequest::Announcements => CallResponse::Announcements(logs.announcements.report().announced),
             CallRequest::Locks => CallResponse::Locks(logs.announcements.report()),
             CallRequest::ReportZone(report) => {
                 logs.zone_reports.insert(node, report);

@@ -198,13 +198,7 @@ impl ClusterLogs {
 
 async fn call_peer(caller: CallClient, peer: PeerAddress, names: Vec<String>) -> Result<PeerReport, CallError> {
     let voters = caller.call(&peer, calls::Voters(names.clone()));
-    let statuses = async {
-        match caller.call(&peer, calls::Keyspaces(names)).await {
-            // A build without placements does not know this call.
-            Err(error) if error.is_response() => Ok(Vec::new()),
-            result => result,
-        }
-    };
+    let statuses = caller.call(&peer, calls::Keyspaces(names));
 
     let (voters, statuses) = tokio::try_join!(voters, statuses)?;
     Ok(PeerReport { voters, statuses })

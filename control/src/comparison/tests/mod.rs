@@ -126,7 +126,6 @@ impl Log {
             unix_seconds: self.seconds,
             peers: peers.map(|peer| NodeId(peer as u64)).collect(),
             learners: self.learners.clone(),
-            has_outdated_peer: false,
             is_leader: index == 0,
             can_propose: !self.replicas[index].is_empty,
             trimmed: self.replicas[index].trimmed,

@@ -1,7 +1,7 @@
 //! The local list of the keyspaces for which this node has had a CA file.
 //!
 //! The list keeps such a keyspace closed after the loss of its file, for as long as the requirement is not replicated:
-//! while a member runs an older version, or the keyspace has no quorum.
+//! while the keyspace has no quorum.
 
 use std::collections::BTreeSet;
 use std::fs;

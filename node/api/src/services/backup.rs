@@ -5,7 +5,7 @@
 
 use std::io::{self, ErrorKind, Write};
 
-use backup::{Exporter, FORMAT_HEADER};
+use backup::Exporter;
 use base::space::DiskReserve;
 use bytes::{Bytes, BytesMut};
 use etcd_backup::PreparedBackup;
@@ -14,7 +14,6 @@ use status::NodeStatus;
 use storage::machine::Revision;
 use storage::snapshot::SnapshotVerifier;
 use tonic::Status;
-use tonic::metadata::MetadataMap;
 
 use super::maintenance::{MAX_BLOB_BYTES, origin};
 use super::snapshot_sender::SnapshotSender;
@@ -26,15 +25,6 @@ const FILE_FORMAT_VERSION: &str = "3.5.0";
 
 /// The approximate amount of memory used for sorting rows.
 const SORT_BUFFER_BYTES: usize = 16 << 20;
-
-/// The user agent of the first builds of `synod snapshot save` 0.1.0, which do not send [`FORMAT_HEADER`].
-const LEGACY_CLIENT_AGENT: &str = "tonic/0.14.9";
-
-/// Returns whether the client wants Synod's own snapshot format.
-pub(crate) fn wants_native_format(metadata: &MetadataMap) -> bool {
-    let agent = metadata.get("user-agent");
-    metadata.contains_key(FORMAT_HEADER) || agent.is_some_and(|agent| agent == LEGACY_CLIENT_AGENT)
-}
 
 impl Api {
     /// Sorts the state and sends the backup. Blocks while the client is slow, and stops if it disconnects or stalls.
@@ -152,27 +142,5 @@ impl Write for BlobWriter<'_> {
         }
         let blob = self.blob.split().freeze();
         self.send(blob)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_synod_clients_get_the_native_format() {
-        for (agent, is_native) in [
-            ("tonic/0.14.9", true),
-            ("tonic/0.14.11", false),
-            ("tonic/0.12.3", false),
-            ("my-backup tonic/0.14.9", false),
-            ("grpc-go/1.59.0", false),
-        ] {
-            let mut metadata = MetadataMap::new();
-            metadata.insert("user-agent", agent.parse().unwrap());
-            assert_eq!(wants_native_format(&metadata), is_native, "{agent}");
-            metadata.insert(FORMAT_HEADER, "1".parse().unwrap());
-            assert!(wants_native_format(&metadata), "{agent}");
-        }
     }
 }

@@ -262,7 +262,7 @@ impl Api {
                     };
                     self.check_auth_unchanged()?;
                     let timeout = give_up_at.saturating_duration_since(Instant::now());
-                    lock.hold_during(requests.reconfigure(next.clone(), RiskWaivers::NONE, timeout))
+                    lock.reconfigure(requests, next.clone(), RiskWaivers::NONE, timeout)
                         .await
                 }
                 Err(failure) => Err(failure),

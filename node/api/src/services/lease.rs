@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::random::random_u64;
-use engine::leases::find_outdated_member;
 use futures_util::stream::{Stream, StreamExt};
 use parking_lot::Mutex;
 use proto::etcdserverpb::lease_server::Lease;
@@ -51,12 +50,6 @@ impl Lease for Api {
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
         let (timeout, LeaseRevokeRequest { id }) = self.admit(request)?;
-        // Check that the lease exists before proposing its revocation. A node that runs a version without leases would
-        // shut down on applying the unknown command.
-        self.read_barrier(timeout).await?;
-        if !self.inner.leases.table.contains(id) {
-            return Err(from_kv_error(KvError::LeaseNotFound));
-        }
         let (revision, ()) = self.propose_unmetered(LeaseRevoke { id }, timeout).await?;
         Ok(Response::new(LeaseRevokeResponse {
             header: Some(self.header(revision)),
@@ -119,7 +112,6 @@ impl Api {
         if ttl > LeaseGrant::MAX_TTL {
             return Err(from_kv_error(KvError::LeaseTtlTooLarge));
         }
-        self.check_supported_by_all("leases")?;
         let ttl = ttl.max(self.inner.leases.min_ttl);
         loop {
             let name = if id == 0 { random_lease_id() } else { id };
@@ -165,17 +157,6 @@ impl Api {
         };
         self.check_may_respond()?;
         Ok(response)
-    }
-
-    /// Fails if any member runs a version that does not support the feature `what`. Such a member would shut down on
-    /// applying one of the feature's commands.
-    pub(crate) fn check_supported_by_all(&self, what: &str) -> Result<(), Status> {
-        find_outdated_member(&self.status()).map_or(Ok(()), |member| {
-            Err(Status::failed_precondition(format!(
-                "synod: {what} are unavailable until every node runs a version that supports them: upgrade node {} ({})",
-                member.node, member.name
-            )))
-        })
     }
 
     async fn authorize_keep_alive(&self, auth: &Mutex<StreamAuth>, id: i64) -> Result<(), Status> {

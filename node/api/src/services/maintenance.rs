@@ -26,7 +26,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
-use super::backup::wants_native_format;
 use super::snapshot_sender::{SnapshotMessage, SnapshotSender};
 use crate::Api;
 use crate::error::{from_state_error, from_transfer_error};
@@ -157,7 +156,7 @@ impl Maintenance for Api {
     /// etcd's or, if the request asks for it, Synod's own (see the crate `backup`).
     async fn snapshot(&self, request: Request<SnapshotRequest>) -> Result<Response<SnapshotStream>, Status> {
         let mut auth = self.stream_auth_for_root(&request);
-        let native = wants_native_format(request.metadata());
+        let native = request.metadata().contains_key(backup::FORMAT_HEADER);
         let (timeout, SnapshotRequest {}) = self.admit(request)?;
         self.check_state_readable()?;
         self.confirm_backup(timeout).await?;
@@ -245,11 +244,9 @@ impl Api {
     async fn change_alarm(&self, change: AlarmChange, timeout: Duration) -> Result<bool, Status> {
         let AlarmChange { raise, alarm, member } = change;
         if !raise && !self.inner.store.alarms().0.contains(&(alarm, member)) {
-            // The alarm is not raised, so there is nothing to propose. This also protects nodes that run a version
-            // without alarms, which would shut down on applying the unknown command.
+            // The alarm is not raised, so there is nothing to propose.
             return Ok(false);
         }
-        self.check_supported_by_all("alarms")?;
         let (_, changed) = self.propose_unmetered(change, timeout).await?;
         Ok(changed)
     }

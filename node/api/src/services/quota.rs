@@ -74,7 +74,7 @@ impl Api {
     async fn raise_no_space(&self, timeout: Duration) {
         let (alarm, member) = (Alarm::NoSpace, self.inner.identity.member);
         let is_raised = self.inner.store.alarms().0.contains(&(alarm, member));
-        if is_raised || self.check_supported_by_all("alarms").is_err() {
+        if is_raised {
             return;
         }
         let raise = true;

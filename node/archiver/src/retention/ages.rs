@@ -21,7 +21,7 @@ use crate::mutant::{ArchiverMutant, mutated};
 use crate::replica::Replica;
 use crate::source::timestamp;
 
-/// Returns the key of the empty object that older builds write to read the store's clock.
+/// Returns the key of the empty object that older releases have left in the archive.
 pub(super) fn probe_key(history: &History) -> String {
     format!("{}/clock", history.id())
 }

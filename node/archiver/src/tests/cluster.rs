@@ -53,7 +53,7 @@ pub(super) struct Log {
     pub(super) is_leader_silent: bool,
     /// The error of each node's wall clock, in seconds.
     pub(super) clock_errors: [i64; 2],
-    /// Whether the nodes can read each other's journals, which older builds cannot.
+    /// Whether the nodes can read each other's journals.
     pub(super) has_relay: bool,
     sources: [Weak<LogSource>; 2],
     pub(super) trimmed: [u64; 2],

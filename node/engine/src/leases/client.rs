@@ -32,7 +32,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// A keep-alive request and the channel for its response.
 struct KeepAliveRequest {
     lease: i64,
-    version: Option<AuthVersion>,
+    version: AuthVersion,
     responder: oneshot::Sender<Result<Option<i64>, GuardedQueryError>>,
 }
 
@@ -59,12 +59,12 @@ impl LeaseClient {
         }
     }
 
-    /// Renews a lease. Returns its TTL in seconds, or `None` if the lease does not exist. With a `version`, the
-    /// leader renews it only if that version of the users is current (U3).
+    /// Renews a lease. Returns its TTL in seconds, or `None` if the lease does not exist. The leader renews it
+    /// only if that `version` of the users is current (U3).
     ///
     /// # Errors
     /// After any [`RequestError`], the lease may or may not have been renewed.
-    pub async fn keep_alive(&self, lease: i64, version: Option<AuthVersion>) -> Result<Option<i64>, GuardedQueryError> {
+    pub async fn keep_alive(&self, lease: i64, version: AuthVersion) -> Result<Option<i64>, GuardedQueryError> {
         let (responder, told) = oneshot::channel();
         let answer = match self.waiting.try_send(KeepAliveRequest {
             lease,
@@ -85,7 +85,7 @@ impl LeaseClient {
     pub async fn time_to_live(
         &self,
         lease: i64,
-        version: Option<AuthVersion>,
+        version: AuthVersion,
         timeout: Duration,
     ) -> Result<Option<(i64, i64)>, GuardedQueryError> {
         let end = Instant::now() + timeout.min(self.timeout);
@@ -135,7 +135,7 @@ async fn send_batches(requests: RequestHandle, mut waiting: mpsc::Receiver<KeepA
 
 /// Retries until every keep-alive in the batch is answered or the timeout expires. Several keep-alives for one lease
 /// each get a response.
-async fn renew(requests: RequestHandle, version: Option<AuthVersion>, batch: Vec<KeepAliveRequest>, timeout: Duration) {
+async fn renew(requests: RequestHandle, version: AuthVersion, batch: Vec<KeepAliveRequest>, timeout: Duration) {
     let end = Instant::now() + timeout;
     let mut clients: HashMap<i64, Vec<oneshot::Sender<_>>> = HashMap::with_capacity(batch.len());
     for KeepAliveRequest { lease, responder, .. } in batch {

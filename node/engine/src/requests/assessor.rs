@@ -155,7 +155,7 @@ impl AssessedChange {
         self.assessment.risks_judged_by_client(&self.log)
     }
 
-    /// Decides whether the change may be passed to [`RequestHandle::reconfigure`], with the waivers for `accepted`.
+    /// Decides whether the change may be [proposed](super::ConfirmedLock::reconfigure), with the waivers for `accepted`.
     ///
     /// # Errors
     /// Returns the findings that are not accepted, unless that call checks them all. Clients know its errors.

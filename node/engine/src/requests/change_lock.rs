@@ -1,12 +1,18 @@
 //! The guard that keeps conflicting changes waiting (M1).
+//!
+//! A change is assessed under a [`ChangeLock`], which is then confirmed (M12). Only the [`ConfirmedLock`] proposes it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _, Shared};
+use paxos::RiskWaivers;
+use quorum::Configuration;
+use storage::machine::reply::CommandResult;
 use tokio::runtime::Handle;
 
-use super::RequestError;
+use super::{ConfigChange, RequestError, RequestHandle};
 
 /// How long a lock outlives a cancelled proposal, which the leader may have received already. It is below the time for
 /// which another change waits for the lock.
@@ -48,6 +54,33 @@ impl ChangeLock {
 }
 
 impl ConfirmedLock {
+    /// Changes the configuration of `log` to the one that was assessed under this lock, and releases the lock.
+    ///
+    /// # Errors
+    /// As [`RequestHandle::reconfigure_unlocked`].
+    pub async fn reconfigure(
+        self,
+        log: &RequestHandle,
+        next: Configuration,
+        waivers: RiskWaivers,
+        timeout: Duration,
+    ) -> Result<ConfigChange, RequestError> {
+        self.hold_during(log.reconfigure_unlocked(next, waivers, timeout)).await
+    }
+
+    /// Proposes a command to `log`.
+    ///
+    /// # Errors
+    /// As [`RequestHandle::propose`].
+    pub async fn propose(
+        &self,
+        log: &RequestHandle,
+        command: Bytes,
+        timeout: Duration,
+    ) -> Result<CommandResult, RequestError> {
+        self.hold_during(log.propose(command, timeout)).await
+    }
+
     /// Awaits a proposal. If the caller is cancelled meanwhile, the lock is kept while the proposal takes effect, so
     /// that the next change is assessed against its result.
     pub async fn hold_during<T>(&self, proposal: impl Future<Output = T>) -> T {

@@ -249,9 +249,12 @@ impl RequestHandle {
     /// Changes the configuration, and resolves when the change is chosen and found valid. The caller must have
     /// assessed the change with `control`, because the core knows nothing of disks, permits and links.
     ///
+    /// This takes no change lock. It is only for a log's controller and for a recovery, which have their own rules
+    /// for concurrent changes. Every other caller uses [`ConfirmedLock::reconfigure`].
+    ///
     /// # Errors
     /// As [`RequestHandle::propose`]. The request may be repeated, because its epoch identifies its predecessor (R2).
-    pub async fn reconfigure(
+    pub async fn reconfigure_unlocked(
         &self,
         configuration: Configuration,
         waivers: RiskWaivers,

@@ -78,7 +78,7 @@ impl ClusterAssessor {
         );
         change.unreachable = unreachable;
         let mut view = view?;
-        // The log has just served a read, so it has a leader. One with an older build answers no vote check.
+        // The log has just served a read, so it has a leader. Its vote check may still have timed out.
         view.default.voting.get_or_insert_with(|| {
             let (status, nodes) = (
                 self.0.default.status(),

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use base::random::random_u64;
-use control::change_lock::{Announcement, LockDecision, LockHistory, LockSurvey};
+use control::change_lock::{Announcement, LockDecision, LockSurvey};
 use control::view::{ClusterView, DEFAULT_KEYSPACE, LogView};
 use engine::requests::{ChangeLock, ConfirmedLock, RequestError};
 use quorum::NodeId;
@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 use transport::PeerAddress;
 
-use crate::calls::{self, Call, CallClient, CallError};
+use crate::calls::{self, Call};
 use crate::cluster_logs::{ClusterLogs, LEADER_TIMEOUT};
 
 /// A peer that has failed must not block repairs. One that is only slow still responds to pings, and gets more time.
@@ -75,6 +75,9 @@ pub(crate) async fn acquire_despite(
 
 /// Locks `default` for an automatic change that was assessed with `view`. Fails if the permits or a keyspace have
 /// changed since then.
+///
+/// An administrator's change is assessed under the lock instead. An automatic one may be refused and retried for days,
+/// so it takes the lock only after it has passed, and its retries keep no repair waiting.
 pub(crate) async fn acquire_for(logs: &ClusterLogs, view: &ClusterView) -> Result<ConfirmedLock, RequestError> {
     let lock = acquire(logs, DEFAULT_KEYSPACE).await?;
     logs.default.read_barrier(LEADER_TIMEOUT).await?;
@@ -103,11 +106,8 @@ async fn confirm(logs: ClusterLogs, own: Announcement, before: Responses) -> boo
 async fn collect(logs: &ClusterLogs, failed: &BTreeSet<NodeId>) -> Responses {
     let status = logs.default.status();
     let (mut calls, mut awaited) = (JoinSet::new(), BTreeSet::new());
-    for peer in logs.caller.peers(status.newest_members()) {
-        let version = status.member(peer.node).and_then(|member| member.wire_version);
-        let Some(version @ calls::Announcements::SINCE..) = version else {
-            continue;
-        };
+    let has_link = |peer: &PeerAddress| status.member(peer.node).is_some_and(|it| it.wire_version.is_some());
+    for peer in logs.caller.peers(status.newest_members()).into_iter().filter(has_link) {
         awaited.insert(peer.node);
         let caller = logs.caller.clone();
         let limit = if failed.contains(&peer.node) {
@@ -115,7 +115,7 @@ async fn collect(logs: &ClusterLogs, failed: &BTreeSet<NodeId>) -> Responses {
         } else {
             calls::Locks::TIMEOUT
         };
-        calls.spawn(async move { (peer.node, ask_peer(&caller, &peer, version, limit).await) });
+        calls.spawn(async move { (peer.node, caller.call_within(&peer, calls::Locks, limit).await) });
     }
     let mut responses = Responses {
         announced: Vec::from_iter(logs.announcements.report().announced),
@@ -132,9 +132,9 @@ async fn collect(logs: &ClusterLogs, failed: &BTreeSet<NodeId>) -> Responses {
                 let Some(Ok((peer, response))) = result else { break };
                 awaited.remove(&peer);
                 match response {
-                    Ok((announced, history)) => {
-                        responses.announced.extend(announced);
-                        responses.survey.extend(history.map(|history| (peer, history)));
+                    Ok(report) => {
+                        responses.announced.extend(report.announced);
+                        responses.survey.insert(peer, report.history);
                     }
                     Err(error) if error.is_starting() => {
                         responses.unchecked.remove(&peer);
@@ -158,19 +158,4 @@ async fn collect(logs: &ClusterLogs, failed: &BTreeSet<NodeId>) -> Responses {
     let status = logs.default.status();
     responses.unchecked.retain(|peer| status.votes(*peer));
     responses
-}
-
-/// Returns a peer's announcements, and its history if its wire `version` has one.
-async fn ask_peer(
-    caller: &CallClient,
-    peer: &PeerAddress,
-    version: u16,
-    limit: Duration,
-) -> Result<(BTreeSet<Announcement>, Option<LockHistory>), CallError> {
-    if version < calls::Locks::SINCE {
-        return Ok((caller.call_within(peer, calls::Announcements, limit).await?, None));
-    }
-
-    let report = caller.call_within(peer, calls::Locks, limit).await?;
-    Ok((report.announced, Some(report.history)))
 }

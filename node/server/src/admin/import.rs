@@ -3,7 +3,6 @@
 use admin_api::import::{ImportInfo, StepResponse};
 use bytes::Bytes;
 use engine::capacity::admit_bulk_write;
-use engine::peer_versions::{self, VersionError};
 use engine::requests::RequestError;
 use engine::throttle::RequestCost;
 use status::OutOfService;
@@ -15,7 +14,6 @@ use storage::machine::{
 use storage::tables::{RocksTables, TablesError};
 use tokio::task::{JoinError, spawn_blocking};
 use tracing::info;
-use transport::wire::LOG_RESTORE_SINCE;
 
 use crate::directory::AdminState;
 
@@ -28,12 +26,12 @@ pub(crate) enum ImportError {
     NotMigrating,
     #[error("the keyspace has not completed a migration from an etcd. Before the switch, use --abort instead")]
     NotMigrated,
+    #[error("this node is starting and does not know the members yet: try again")]
+    Starting,
     #[error("{}", OutOfService::StateIncomplete)]
     StateIncomplete,
     #[error("this node is installing a snapshot, or is stopping")]
     StateClosed,
-    #[error(transparent)]
-    Version(#[from] VersionError),
     #[error(transparent)]
     Capacity(#[from] CapacityError),
     #[error(transparent)]
@@ -52,7 +50,7 @@ pub(crate) fn read_info(log: &AdminState) -> Result<ImportInfo, ImportError> {
     if !log.state.is_complete() {
         return Err(ImportError::StateIncomplete);
     }
-    check_versions(log)?;
+    check_started(log)?;
     let reader = log.state.reader(&|| false).map_err(|_| ImportError::StateIncomplete)?;
     let copied = reader.copy_progress().as_deref().cloned();
     let is_restored = copied
@@ -73,7 +71,7 @@ pub(crate) async fn propose(log: &AdminState, payload: Bytes) -> Result<StepResp
     let Ok(LogCommand::Store(Command::Copy(CopyChange { source, step }))) = LogCommand::decode(&payload) else {
         return Err(ImportError::UnknownStep);
     };
-    check_versions(log)?;
+    check_started(log)?;
     if carries_versions(&step) {
         admit_bulk_write(&log.requests.status(), payload.len() as u64)?;
     }
@@ -95,7 +93,6 @@ pub(crate) async fn propose(log: &AdminState, payload: Bytes) -> Result<StepResp
 
 /// Fails if import steps would fail. Otherwise returns whether an import has begun or could begin.
 pub(crate) async fn check(log: &AdminState) -> Result<bool, ImportError> {
-    check_versions(log)?;
     let is_usable = read_current(log, |reader| Ok(reader.copy_progress().is_some() || reader.is_blank()?)).await?;
     let alarms = log.state.alarms();
     for (alarm, error) in [(Alarm::Corrupt, KvError::Corrupt), (Alarm::NoSpace, KvError::NoSpace)] {
@@ -128,6 +125,14 @@ pub(crate) async fn roll_back(log: &AdminState) -> Result<i64, ImportError> {
     result?;
     info!(revision = revision.0, "migration rolled back, keyspace blocked");
     Ok(revision.0)
+}
+
+/// Fails until the status has the members, whose disk space limits an import.
+pub(super) fn check_started(log: &AdminState) -> Result<(), ImportError> {
+    if log.requests.status().members.is_empty() {
+        return Err(ImportError::Starting);
+    }
+    Ok(())
 }
 
 /// Runs a linearizable read on the state.
@@ -182,9 +187,4 @@ fn event(step: &CopyStep) -> Option<&'static str> {
         },
         _ => None,
     }
-}
-
-fn check_versions(log: &AdminState) -> Result<(), VersionError> {
-    let feature = "restores and migrations into a keyspace";
-    peer_versions::check(&log.requests.status(), LOG_RESTORE_SINCE, feature)
 }

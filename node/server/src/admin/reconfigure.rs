@@ -3,11 +3,10 @@
 use admin_api::reconfigure::{ChangeRequest, ChangeResponse};
 use control::assessment::Risk;
 use control::member_names::check_names;
-use engine::peer_versions;
-use engine::requests::{ConfigChange, RequestError};
+use engine::requests::{ChangeLock, ConfigChange, RequestError};
 use paxos::{ChangeRejection, RejectionReason};
 use quorum::{Configuration, Proposal};
-use status::{ConfigurationStatus, NodeStatus};
+use status::NodeStatus;
 use storage::machine::GoalCommand;
 use tracing::info;
 
@@ -61,43 +60,23 @@ fn is_temporary(refusal: RejectionReason) -> bool {
     }
 }
 
-/// The first wire version that supports every kind of quorum system. Older builds support only the basic kinds.
-const ALL_SYSTEMS_SINCE: u16 = 6;
-
-/// Returns an error message if a member's build is unknown, or too old to read this configuration from the log. This is
-/// checked in advance, because a member cannot get past a log entry that it cannot read.
-fn unsupported_reason(status: &NodeStatus, wanted: &Configuration) -> Option<String> {
-    // Skip the check if the log already contains a quorum system that older builds cannot read. The check would then
-    // protect no member, and would prevent replacing a dead one.
-    let is_in_log = |newest: &ConfigurationStatus| !newest.configuration.system.is_legacy_compatible();
-    if wanted.spec().is_legacy_compatible() || status.newest().is_some_and(is_in_log) {
-        return None;
-    }
-    let what = format!("systems such as \"{}\"", wanted.spec());
-    let reason = peer_versions::check(status, ALL_SYSTEMS_SINCE, &what).err()?;
-    Some(format!(
-        "{reason}. All builds support majority, counts, zones and grids"
-    ))
-}
-
 /// Makes the change, and ends the survival goal with it if that is requested.
 async fn make_change(
     state: &AdminState,
-    configuration: Configuration,
+    lock: ChangeLock,
+    next: Configuration,
     accept: &[Risk],
     end_goal: bool,
 ) -> Result<ConfigChange, RequestError> {
     let (requests, timeout) = (&state.requests, state.request_timeout);
-    // Without a goal, nothing is written: an older build could not read the log entry.
+    let lock = lock.confirm().await?;
+
     if end_goal && requests.status().goal.is_some() {
-        let fingerprint = configuration.fingerprint();
-        requests
-            .propose(GoalCommand::EndWith { fingerprint }.encode(), timeout)
-            .await?;
+        let fingerprint = next.fingerprint();
+        let command = GoalCommand::EndWith { fingerprint }.encode();
+        lock.propose(requests, command, timeout).await?;
     }
-    requests
-        .reconfigure(configuration, Risk::waivers(accept), timeout)
-        .await
+    lock.reconfigure(requests, next, Risk::waivers(accept), timeout).await
 }
 
 /// Returns an error message if `next` adds a node to the cluster that could never connect.
@@ -123,7 +102,6 @@ fn validate(state: &AdminState, proposal: Proposal) -> Result<Configuration, Str
         .and_then(|others| others.host_name_conflict(next.members()));
     conflict
         .or_else(|| find_revoked_newcomer(state, &next))
-        .or_else(|| unsupported_reason(&status, &next))
         .map_or(Ok(next), Err)
 }
 
@@ -153,18 +131,11 @@ async fn assess_and_change(state: &AdminState, request: ChangeRequest) -> Change
         Ok(assessed) => assessed,
         Err(error) => return to_response(Err(error), &requests.status()),
     };
-    let mut accepted = request.accept;
-    let command = if request.strict {
-        "the command"
-    } else {
-        accepted.extend(assessed.risks_judged_by_client());
-        "a `synod` CLI of the nodes' version"
-    };
-    if let Err(refusal) = assessed.admit(&accepted) {
+    if let Err(refusal) = assessed.admit(&request.accept) {
         if let ([_], Some(node)) = (&refusal.findings[..], refusal.unready_member()) {
             return to_response(Err(RequestError::MemberNotReady(node)), &requests.status());
         }
-        let mut reason = refusal.with_advice(command);
+        let mut reason = refusal.with_advice("the command");
         if let Some(node) = refusal.unready_member() {
             reason = format!("{reason}. {}", requests.status().wait_advice(node));
         }
@@ -173,13 +144,7 @@ async fn assess_and_change(state: &AdminState, request: ChangeRequest) -> Change
             again: refusal.is_temporary(),
         };
     }
-    let outcome = match assessed.lock.confirm().await {
-        Ok(lock) => {
-            lock.hold_during(make_change(state, next, &accepted, request.end_goal))
-                .await
-        }
-        Err(lost) => Err(lost),
-    };
+    let outcome = make_change(state, assessed.lock, next, &request.accept, request.end_goal).await;
     to_response(outcome, &requests.status())
 }
 
@@ -187,7 +152,6 @@ async fn assess_and_change(state: &AdminState, request: ChangeRequest) -> Change
 mod tests {
     use paxos::{RiskWaivers, Slot, UnknownOutcome};
     use quorum::{Epoch, NodeId};
-    use status::MemberStatus;
 
     use super::*;
 
@@ -213,57 +177,6 @@ mod tests {
         };
         let text = serde_json::to_string(&response(Ok(done))).expect("plain data");
         assert_eq!(text, r#"{"outcome":"chosen","epoch":2,"slot":7,"from_slot":23}"#);
-    }
-
-    fn configuration(system: &str) -> Configuration {
-        let mut text = format!("system = \"{system}\"\n");
-        for node in 1..=3 {
-            text += &format!("[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"r\"\naddress = \"h:{node}\"\n");
-        }
-        toml::from_str(&text).expect("safe")
-    }
-
-    fn member(node: u64, spoke: Option<u16>) -> MemberStatus {
-        MemberStatus {
-            node: NodeId(node),
-            name: format!("n{node}"),
-            spoke,
-            voter: true,
-            ..MemberStatus::default()
-        }
-    }
-
-    #[test]
-    fn members_that_could_not_read_a_system_are_named() {
-        let mut status = NodeStatus {
-            node: NodeId(1),
-            members: vec![member(1, None), member(2, Some(5)), member(3, None)],
-            ..NodeStatus::default()
-        };
-        assert_eq!(unsupported_reason(&status, &configuration("counts 2/2")), None);
-        let weighted = configuration("weighted 2 of (1, 2, 3)");
-        let reason = unsupported_reason(&status, &weighted).expect("two could not");
-        assert!(reason.contains("n2 speaks wire version 5"), "{reason}");
-        status.members[1].spoke = Some(ALL_SYSTEMS_SINCE);
-        assert!(unsupported_reason(&status, &weighted).is_some_and(|reason| reason.contains("never reached n3")));
-        status.members[2].spoke = Some(ALL_SYSTEMS_SINCE);
-        assert_eq!(unsupported_reason(&status, &weighted), None);
-    }
-
-    #[test]
-    fn a_dead_member_is_no_obstacle_if_the_log_has_such_a_system_already() {
-        let status = |system: &str| NodeStatus {
-            node: NodeId(1),
-            members: vec![member(1, None), member(2, Some(ALL_SYSTEMS_SINCE)), member(3, None)],
-            configurations: vec![ConfigurationStatus {
-                from_slot: 1,
-                configuration: configuration(system).proposal().clone(),
-            }],
-            ..NodeStatus::default()
-        };
-        let wanted = configuration("2 of (1, 2, 3)");
-        assert_eq!(unsupported_reason(&status("weighted 2 of (1, 2, 3)"), &wanted), None);
-        assert!(unsupported_reason(&status("majority"), &wanted).is_some());
     }
 
     #[test]

@@ -6,7 +6,6 @@ use admin_api::revocations::{RevocationRequest, RevokedNode};
 use base::clock::unix_time;
 use control::node_access::{ALL_CERTIFICATES, Revocation, RevocationError, check_revocation};
 use control::view::DEFAULT_KEYSPACE;
-use engine::peer_versions::{self, VersionError};
 use engine::requests::RequestError;
 use storage::machine::reply::Reply;
 use storage::machine::{AccessCommand, AccessRecords, NodeRevocation};
@@ -14,9 +13,6 @@ use transport::Transport;
 
 use super::change_lock;
 use crate::cluster_logs::{ClusterLogs, LEADER_TIMEOUT};
-
-/// The first wire version that applies an [`AccessCommand`].
-const REVOCATIONS_SINCE: u16 = 12;
 
 /// The timeout for committing a change.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,8 +27,6 @@ pub(crate) enum RevocationRequestError {
         AccessRecords::MAX_REVOKED_NODES
     )]
     TooMany,
-    #[error(transparent)]
-    Version(#[from] VersionError),
     #[error("{0}. Repeat the command, or try another node (--endpoints)")]
     Request(#[from] RequestError),
 }
@@ -77,7 +71,6 @@ impl RevocationAdmin {
         let Some(command) = plan(request, &records, unix_time().as_secs().cast_signed()) else {
             return Ok(());
         };
-        peer_versions::check(&default.status(), REVOCATIONS_SINCE, "revoked certificates")?;
         if let RevocationRequest::Revoke {
             node,
             issued_before,
@@ -94,9 +87,7 @@ impl RevocationAdmin {
             check_revocation(&view, &revocation)?;
         }
         let lock = lock.confirm().await?;
-        let applied = lock
-            .hold_during(default.propose(command.encode(), COMMIT_TIMEOUT))
-            .await?;
+        let applied = lock.propose(default, command.encode(), COMMIT_TIMEOUT).await?;
         let took_effect = applied.result == Ok(Reply::Access { changed: true });
         if !took_effect && matches!(command, AccessCommand::RevokeNode { .. }) {
             return Err(RevocationRequestError::TooMany);

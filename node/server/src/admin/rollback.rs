@@ -3,25 +3,16 @@
 use admin_api::rollback::RollbackStatus;
 use bytes::Bytes;
 use engine::capacity::admit_bulk_write;
-use engine::peer_versions::{self, VersionError};
 use engine::throttle::RequestCost;
-use status::NodeStatus;
 use storage::machine::{KeyspaceTombstone, LogCommand, RollbackCommand, RollbackStep};
 use tokio::task::spawn_blocking;
 use tracing::info;
-use transport::wire::ROLLBACK_SINCE;
 
-use super::import::{ImportError, read_current};
+use super::import::{ImportError, check_started, read_current};
 use crate::directory::AdminState;
-
-/// Checks that every member of a log can apply rollbacks and tombstones.
-pub(crate) fn check_versions(status: &NodeStatus) -> Result<(), VersionError> {
-    peer_versions::check(status, ROLLBACK_SINCE, "rollbacks")
-}
 
 /// Proposes the encoded step in `payload`, if there is one, and then reads the status linearizably.
 pub(crate) async fn execute(log: &AdminState, payload: Option<Bytes>) -> Result<RollbackStatus, ImportError> {
-    check_versions(&log.requests.status())?;
     if let Some(payload) = payload {
         propose(log, payload).await?;
     }
@@ -36,6 +27,7 @@ async fn propose(log: &AdminState, payload: Bytes) -> Result<(), ImportError> {
     let Ok(LogCommand::Rollback(RollbackCommand { number, step, .. })) = LogCommand::decode(&payload) else {
         return Err(ImportError::UnknownStep);
     };
+    check_started(log)?;
     let mut turn = None;
     if let RollbackStep::Stage { page, .. } = &step {
         let (keys, bytes) = (page.versions.len() as u64, payload.len());

@@ -129,14 +129,13 @@ async fn catch_up(default: &AdminState) -> u64 {
 }
 
 /// Collects the reports of the connected members, until the leader's or, without a leader, any one covers the slot
-/// `chosen`. Older builds send none. Returns whether all of them have reported.
+/// `chosen`. Returns whether all of them have reported.
 async fn ask_peers(default: &AdminState, query: TokenQuery, chosen: u64, reports: &mut Vec<TokenReport>) -> bool {
     let status = default.requests.status();
-    let (Some(caller), Some(newest)) = (&default.caller, status.newest()) else {
+    let (Some(caller), Some(_)) = (&default.caller, status.newest()) else {
         return false;
     };
-    let mut peers = caller.peers(&newest.configuration.members);
-    peers.retain(|peer| status.member(peer.node).is_some_and(|member| member.connected));
+    let peers = caller.connected_peers(&status);
 
     let expected = reports.len() + peers.len();
     let mut responses = caller.gather(&peers, calls::Token(query));

@@ -6,7 +6,6 @@ use admin_api::tokens::{CreatedToken, MAX_CLOCK_SKEW_SECONDS, TokenList, TokenRe
 use archive::Timestamp;
 use base::audit::Actor;
 use base::clock::unix_time;
-use engine::peer_versions::{self, VersionError};
 use engine::requests::RequestError;
 use paxos::RejectionReason;
 use ring::digest::{SHA256, digest};
@@ -15,7 +14,6 @@ use settings::token::{NAMED_TOKEN_PREFIX, TokenNameError, check_name};
 use storage::machine::reply::Reply;
 use storage::machine::{AccessCommand, AccessRecords, AdminRole, KvError, TokenRecord};
 use thiserror::Error;
-use transport::wire::ACCESS_RECORDS_SINCE;
 
 use super::token_check::{self, TokenCheckError};
 use crate::directory::AdminState;
@@ -72,8 +70,6 @@ pub(crate) enum TokenChangeError {
     NoRandomness,
     #[error(transparent)]
     NoRecords(#[from] VerifyError),
-    #[error(transparent)]
-    Version(#[from] VersionError),
     #[error(transparent)]
     Request(#[from] RequestError),
     #[error(transparent)]
@@ -180,7 +176,6 @@ pub(crate) async fn create(
     if lifetime.is_some_and(|seconds| !(1..=MAX_LIFETIME_DAYS * 86_400).contains(&seconds)) {
         return Err(TokenChangeError::InvalidLifetime);
     }
-    peer_versions::check(&default.requests.status(), ACCESS_RECORDS_SINCE, "named tokens")?;
     // The request is cancelled here if this node has missed the revocation of the creator's token.
     default.requests.read_barrier(default.request_timeout).await?;
     let (secret, now) = (generate_secret()?, unix_time().as_secs());

@@ -11,7 +11,6 @@ use base::audit::Event;
 use control::advertise::{ACCEPTED_RISKS, AdvertiseError, Advertised};
 use control::assessment::{Refusal, Risk};
 use control::verdict::ZoneReport;
-use engine::peer_versions::{self, VersionError};
 use engine::requests::RequestError;
 use settings::{AdvertiseSettings, Settings};
 use tokio::sync::watch;
@@ -23,9 +22,6 @@ use crate::calls::reports::ZONE_REPORT_INTERVAL;
 use crate::cluster_logs::{ClusterLogs, ViewError};
 use crate::directory::OtherKeyspaces;
 use crate::self_join::record_change;
-
-/// A change of the configuration is not safe while a member speaks an older wire version.
-const SAFE_CHANGES_SINCE: u16 = 12;
 
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -41,8 +37,6 @@ const WARNING_DELAY: Duration = Duration::from_secs(5);
 enum UpdateError {
     #[error(transparent)]
     View(#[from] ViewError),
-    #[error(transparent)]
-    Version(#[from] VersionError),
     #[error(transparent)]
     Plan(#[from] AdvertiseError),
     #[error("{0}")]
@@ -129,7 +123,7 @@ async fn report_zone(logs: &ClusterLogs, report: watch::Receiver<ZoneReport>) {
         }
 
         logs.zone_reports.insert(logs.me, report.clone());
-        // Calls that have not finished are cancelled at the end of the round. Older releases reject them.
+        // Calls that have not finished are cancelled at the end of the round.
         let _calls = logs
             .caller
             .gather(&logs.caller.peers(members), calls::ReportZone(report));
@@ -159,7 +153,6 @@ async fn update_member(logs: &ClusterLogs, others: &OtherKeyspaces, value: &Adve
     if value.plan(&logs.view_of(|_| false).await?, logs.me)?.is_none() {
         return Ok(());
     }
-    peer_versions::check(&logs.default.status(), SAFE_CHANGES_SINCE, "advertised values")?;
     let Some(next) = value.plan(&logs.view().await?, logs.me)? else {
         return Ok(());
     };
@@ -177,10 +170,8 @@ async fn update_member(logs: &ClusterLogs, others: &OtherKeyspaces, value: &Adve
         Advertised::ClientUrl(url) => ("client_url", url),
     };
     let event = Event::automatic("member.update", "the node advertises another value");
-    let change = logs
-        .default
-        .reconfigure(next, Risk::waivers(&ACCEPTED_RISKS), CHANGE_TIMEOUT);
-    record_change(event.target(logs.me).detail(field, text), lock.hold_during(change)).await?;
+    let change = lock.reconfigure(&logs.default, next, Risk::waivers(&ACCEPTED_RISKS), CHANGE_TIMEOUT);
+    record_change(event.target(logs.me).detail(field, text), change).await?;
     info!(field, value = text, "member entry updated");
     Ok(())
 }

@@ -56,7 +56,7 @@ async fn ask(caller: &CallClient, peer: &PeerAddress) -> Result<PeerDisk, CallEr
         // Only a node with data knows of revocations.
         Err(error) if caller.is_revoked(&error) => return Ok(PeerDisk::Witness),
         Err(error) if error.is_starting() || !error.is_response() => return Err(error),
-        // A node with data declines the call, whichever release it runs, and also if it is fenced.
+        // A node with data declines the call, also if it is fenced.
         Err(_) => {}
     }
 

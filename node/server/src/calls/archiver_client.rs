@@ -10,7 +10,7 @@ use super::{ArchiveRelay, CallClient, Clock};
 
 impl PeerClient for CallClient {
     fn read_clocks(&self, log: &NodeStatus) -> BoxFuture<'_, Vec<ClockSample>> {
-        let peers = self.peers_serving::<Clock>(log);
+        let peers = self.connected_peers(log);
         Box::pin(async move {
             let earliest = ClockReading::now().monotonic;
             let mut responses = self.gather(&peers, Clock);
@@ -26,7 +26,7 @@ impl PeerClient for CallClient {
     }
 
     fn relay_peers(&self, log: &NodeStatus) -> Vec<NodeId> {
-        let peers = self.peers_serving::<ArchiveRelay>(log);
+        let peers = self.connected_peers(log);
         peers.iter().map(|peer| peer.node).collect()
     }
 
@@ -36,7 +36,7 @@ impl PeerClient for CallClient {
         node: NodeId,
         request: RelayRequest,
     ) -> BoxFuture<'_, Option<RelayResponse>> {
-        let peers = self.peers_serving::<ArchiveRelay>(log);
+        let peers = self.connected_peers(log);
         let peer = peers.into_iter().find(|peer| peer.node == node);
         Box::pin(async move { self.call(&peer?, ArchiveRelay(request)).await.ok() })
     }

@@ -12,7 +12,7 @@ use transport::frames::FrameScope;
 use transport::{CallPath, PeerAddress, PeerCallError, Transport};
 
 use super::recovery_messages::RecoveryCall;
-use super::{Call, CallRequest, CallResponse, UNKNOWN_CALL, Voters, WAITING_TO_BOOTSTRAP};
+use super::{Call, CallRequest, CallResponse, Voters, WAITING_TO_BOOTSTRAP};
 
 /// The reason why a call has not returned its response.
 #[derive(Debug, thiserror::Error)]
@@ -53,11 +53,6 @@ impl CallError {
     /// Returns whether the callee has sent a valid response, although not the requested one.
     pub(crate) fn is_response(&self) -> bool {
         !matches!(self, Self::Connection(_) | Self::Timeout | Self::Invalid(_))
-    }
-
-    /// Returns whether the callee runs an older build, which does not know the call.
-    pub(crate) fn is_unknown_call(&self) -> bool {
-        matches!(self, CallError::Later(reason) if reason.starts_with(UNKNOWN_CALL))
     }
 
     /// Returns whether the callee runs, but serves neither calls nor administrators yet.
@@ -126,10 +121,10 @@ impl CallClient {
         others.map(address).collect()
     }
 
-    /// Returns the addresses of a log's other members that are connected, and serve the call `C`.
-    pub(crate) fn peers_serving<C: Call>(&self, log: &NodeStatus) -> Vec<PeerAddress> {
-        let serves = |member: &&Member| log.member(member.node).is_some_and(C::is_served_by);
-        self.peers(log.newest_members().iter().filter(serves))
+    /// Returns the addresses of a log's other members that are connected.
+    pub(crate) fn connected_peers(&self, log: &NodeStatus) -> Vec<PeerAddress> {
+        let is_connected = |member: &&Member| log.member(member.node).is_some_and(|known| known.connected);
+        self.peers(log.newest_members().iter().filter(is_connected))
     }
 
     /// Waits until the names of `peers` have been looked up once, so that a short timeout is not used up by DNS.

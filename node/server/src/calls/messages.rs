@@ -12,7 +12,7 @@ use storage::machine::AdminRole;
 pub(crate) struct TokenQuery {
     pub(crate) cluster_id: u64,
     pub(crate) name: String,
-    /// Tells the token from a later one with the same name; `None` if an older build has forwarded the request.
+    /// Tells the token from a later one with the same name; `None` if the forwarding node does not know it.
     pub(crate) hash: Option<[u8; 32]>,
     /// A role that the token must include.
     pub(crate) role: AdminRole,
@@ -35,8 +35,7 @@ pub(crate) struct ForwardedTransfer {
     /// The administrator's name and address, for the audit log.
     pub(crate) caller: String,
     pub(crate) address: Option<SocketAddr>,
-    /// The administrator's named token, if there is one. Older builds omit this field.
-    #[serde(default)]
+    /// The administrator's named token, if there is one.
     pub(crate) token: Option<ForwardedToken>,
     /// The incarnation of the node that forwards the request.
     pub(crate) incarnation: Option<Incarnation>,
@@ -50,8 +49,7 @@ pub(crate) struct ForwardedChange {
     /// The administrator's name and address, as in the audit log.
     pub(crate) caller: String,
     pub(crate) address: Option<SocketAddr>,
-    /// The administrator's named token, if there is one. Older builds omit this field.
-    #[serde(default)]
+    /// The administrator's named token, if there is one.
     pub(crate) token: Option<ForwardedToken>,
     /// The incarnation of the forwarding node.
     pub(crate) incarnation: Option<Incarnation>,
@@ -89,10 +87,8 @@ pub(crate) struct JoinGrant {
     pub(crate) genesis: Proposal,
     /// The configuration that has made the caller a member.
     pub(crate) introduced: Proposal,
-    /// Whether the caller is new to the cluster, so that no administrator can have demoted it. Older builds omit this
-    /// field.
-    #[serde(default)]
-    pub(crate) is_new: Option<bool>,
+    /// Whether the caller is new to the cluster, so that no administrator can have demoted it.
+    pub(crate) is_new: bool,
 }
 
 /// The members that can currently vote in a keyspace.
@@ -102,7 +98,6 @@ pub(crate) struct KeyspaceVoters {
     pub(crate) configurations: Vec<Proposal>,
     /// The nodes that can vote now, according to the keyspace's leader.
     pub(crate) voting: BTreeSet<NodeId>,
-    /// M13: whether a deletion has sealed the log. Releases before 0.5 omit it.
-    #[serde(default)]
+    /// M13: whether a deletion has sealed the log.
     pub(crate) is_sealed: bool,
 }

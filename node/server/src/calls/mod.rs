@@ -20,7 +20,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use archiver::{RelayRequest, RelayResponse};
-use control::change_lock::Announcement;
 use control::comparison::StateReport;
 use control::join::{StartReport, VoteReport};
 use control::node_access::{CallKind, TokenReport};
@@ -29,8 +28,7 @@ use control::serving::ServingReport;
 use control::verdict::{ReplicaReport, TlsReport, ZoneReport};
 use quorum::{Member, NodeId};
 use serde::{Deserialize, Serialize};
-use status::{KeyspaceStatus, MemberStatus};
-use transport::wire::{COMPARISON_SINCE, PLACEMENT_SINCE, SERVING_REPORTS_SINCE};
+use status::KeyspaceStatus;
 
 use announcements::LockReport;
 pub(crate) use client::{CallClient, CallError};
@@ -44,9 +42,6 @@ use recovery_messages::{RecoveryCall, RecoveryReply};
 /// The timeout of a call that needs no shorter one. It exceeds the longest time that any node spends on a request.
 const MAX_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// Begins the reason with which a node declines a call that it does not know. Released builds send this text too.
-pub(crate) const UNKNOWN_CALL: &str = "that node cannot decode the request";
-
 /// The reason with which a node declines calls while it waits to bootstrap. Released builds send this text too.
 pub(crate) const WAITING_TO_BOOTSTRAP: &str = "that node is waiting for the cluster to bootstrap";
 
@@ -54,8 +49,6 @@ pub(crate) const WAITING_TO_BOOTSTRAP: &str = "that node is waiting for the clus
 pub(crate) trait Call: Clone + Send + 'static {
     type Response: Send + 'static;
 
-    /// The first wire version that serves the call. An older node responds with [`CallResponse::Later`].
-    const SINCE: u16;
     /// How long a caller waits at most. A call takes about three round trips.
     const TIMEOUT: Duration;
 
@@ -63,11 +56,6 @@ pub(crate) trait Call: Clone + Send + 'static {
 
     /// Returns the content of the response that belongs to this call. Any other response is an error.
     fn parse_response(response: CallResponse) -> Result<Self::Response, CallError>;
-
-    /// Returns whether `member` is connected with a wire version that serves the call.
-    fn is_served_by(member: &MemberStatus) -> bool {
-        member.connected && member.wire_version >= Some(Self::SINCE)
-    }
 }
 
 /// Generates a variant of [`CallRequest`], and a type of the same name that implements [`Call`], from each entry. The
@@ -76,7 +64,7 @@ macro_rules! define_calls {
     ($(
         $(#[$doc:meta])*
         $name:ident $(($request:ident: $request_type:ty))? -> $variant:ident $(($response:ident: $response_type:ty))?,
-        kind: $kind:expr, since: $since:expr, timeout: $timeout:expr;
+        kind: $kind:expr, timeout: $timeout:expr;
     )*) => {
         /// The request of a call, as it is transmitted.
         #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -108,7 +96,6 @@ macro_rules! define_calls {
             impl Call for $name {
                 type Response = ($($response_type)?);
 
-                const SINCE: u16 = $since;
                 const TIMEOUT: Duration = $timeout;
 
                 fn into_request(self) -> CallRequest {
@@ -130,111 +117,100 @@ macro_rules! define_calls {
 define_calls! {
     /// Asks whether the caller has ever been started before. Sent by an initial member with an empty disk.
     HasRun -> HasRun(has_run: bool),
-        kind: OwnMembership, since: 10, timeout: MAX_TIMEOUT;
+        kind: OwnMembership, timeout: MAX_TIMEOUT;
 
     /// Asks a node with an empty disk whether that is prepared (A15). Any other node declines it.
     ReportDisk -> EmptyDisk(is_prepared: bool),
-        kind: OwnMembership, since: 13, timeout: MAX_TIMEOUT;
+        kind: OwnMembership, timeout: MAX_TIMEOUT;
 
     /// Asks a node with an empty disk to prepare it (A15). Sent by the initial member that an administrator has asked.
     PrepareDisk -> DiskPrepared,
-        kind: OwnMembership, since: 13, timeout: Duration::from_secs(15);
+        kind: OwnMembership, timeout: Duration::from_secs(15);
 
     /// Requests a new identity. Fields other than the number, name and region are used only if the node is not a member
     /// yet.
     Admit(applicant: Member) -> Admitted(grant: Box<JoinGrant>),
-        kind: OwnMembership, since: 10, timeout: MAX_TIMEOUT;
+        kind: OwnMembership, timeout: MAX_TIMEOUT;
 
     /// Asks which members can vote in these keyspaces. Sent by a node that does not serve the keyspaces.
     Voters(names: Vec<String>) -> Voters(voters: BTreeMap<String, KeyspaceVoters>),
-        kind: Status, since: 10, timeout: MAX_TIMEOUT;
+        kind: Status, timeout: MAX_TIMEOUT;
 
-    /// Asks whether an incarnation of the caller that is newer than the given one has started. Sent by a running node,
-    /// and in place of [`HasStarted`] to releases before 0.6.
+    /// Asks whether an incarnation of the caller that is newer than the given one has started. Sent by a running node.
     IsSuperseded(incarnation: u64) -> IsSuperseded(is_superseded: bool),
-        kind: OwnMembership, since: 10, timeout: MAX_TIMEOUT;
+        kind: OwnMembership, timeout: MAX_TIMEOUT;
 
     /// Asks whether this incarnation of the caller, or a newer one, has started. Sent before a join document is used.
-    /// Release 0.5 declines it.
     HasStarted(incarnation: u64) -> HasStarted(report: StartReport),
-        kind: OwnMembership, since: 13, timeout: MAX_TIMEOUT;
+        kind: OwnMembership, timeout: MAX_TIMEOUT;
 
     /// Asks whether the caller was a voter in configurations that it has missed. Sent by a learner that is to promote
-    /// itself. Releases up to 0.6 decline it.
+    /// itself.
     PastVotes(query: VoteQuery) -> PastVotes(report: VoteReport),
-        kind: Status, since: 13, timeout: Duration::from_secs(4);
+        kind: Status, timeout: Duration::from_secs(4);
 
     /// Asks for the statuses of these keyspaces. Sent by a node outside their placements.
     Keyspaces(names: Vec<String>) -> Keyspaces(statuses: Vec<KeyspaceStatus>),
-        kind: Status, since: PLACEMENT_SINCE, timeout: MAX_TIMEOUT;
+        kind: Status, timeout: MAX_TIMEOUT;
 
     /// Asks for the health of the logs with these IDs. Sent by a node without a current replica of them.
     Reports(logs: BTreeSet<u64>) -> Reports(reports: BTreeMap<u64, ReplicaReport>),
-        kind: Status, since: 12, timeout: Duration::from_millis(1200);
+        kind: Status, timeout: Duration::from_millis(1200);
 
-    /// Forwards the body of a `POST /v1/keyspaces`, whose sender the caller has authenticated. Sent by a node outside
-    /// the keyspace's placement, if either node is below wire version 12.
-    ChangeKeyspace(body: serde_json::Value) -> KeyspaceChanged(response: serde_json::Value),
-        kind: Change(None), since: PLACEMENT_SINCE, timeout: MAX_TIMEOUT;
-
-    /// Like [`ChangeKeyspace`], with the origin of the request.
+    /// Forwards a `POST /v1/keyspaces`, whose sender the caller has authenticated. Sent by a node outside the
+    /// keyspace's placement.
     ForwardChange(change: ForwardedChange) -> KeyspaceChanged(response: serde_json::Value),
-        kind: Change(change.incarnation), since: 12, timeout: MAX_TIMEOUT;
+        kind: Change(change.incarnation), timeout: MAX_TIMEOUT;
 
     /// Asks how the responder serves some keyspaces, or would serve them. Sent before a move, and by a new member.
     Serving(query: ServingQuery) -> Serving(reports: BTreeMap<u64, ServingReport>),
-        kind: Status, since: SERVING_REPORTS_SINCE, timeout: Duration::from_secs(5);
-
-    /// Asks which administrators' changes the responder is making. Sent if either node is below wire version 13.
-    Announcements -> Announcements(announced: BTreeSet<Announcement>),
-        kind: Status, since: 12, timeout: Locks::TIMEOUT;
+        kind: Status, timeout: Duration::from_secs(5);
 
     /// Asks which changes the responder is making, and has made. Sent before and after a change is assessed.
     Locks -> Locks(report: LockReport),
-        kind: Status, since: 13, timeout: Duration::from_secs(4);
+        kind: Status, timeout: Duration::from_secs(4);
 
     /// Asks for the responder's wall clock. Sent by a node that uploads a continuous backup.
     Clock -> Clock(unix_millis: i64),
-        kind: Status, since: 12, timeout: Duration::from_millis(1500);
+        kind: Status, timeout: Duration::from_millis(1500);
 
     /// Forwards a leadership transfer that the caller has authorized. Sent by a follower to its leader.
     MoveLeader(transfer: ForwardedTransfer) -> LeaderMoved(leader: NodeId),
-        kind: Change(transfer.incarnation), since: 12, timeout: MAX_TIMEOUT;
+        kind: Change(transfer.incarnation), timeout: MAX_TIMEOUT;
 
     /// Reports the caller's zone. Sent repeatedly by a member whose entry has another one.
     ReportZone(report: ZoneReport) -> ZoneReported,
-        kind: Status, since: 12, timeout: reports::ZONE_REPORT_INTERVAL;
+        kind: Status, timeout: reports::ZONE_REPORT_INTERVAL;
 
     /// Reports the caller's expiring certificates or wrong client URL. Sent repeatedly by a member that has any.
     ReportTls(report: TlsReport) -> TlsReported,
-        kind: Status, since: 13, timeout: reports::TLS_REPORT_INTERVAL;
+        kind: Status, timeout: reports::TLS_REPORT_INTERVAL;
 
     /// Asks whether the caller responds at its recorded peer address. Sent by a member that cannot confirm that itself.
-    /// Release 0.5 declines it.
     TestAddress -> AddressTested(test: AddressTest),
-        kind: Status, since: 13, timeout: MAX_TIMEOUT;
+        kind: Status, timeout: MAX_TIMEOUT;
 
     /// Asks which keyspaces are purged. Sent repeatedly by a node with a full disk.
     Purges(query: PurgeQuery) -> Purges(numbers: BTreeSet<u64>),
-        kind: Status, since: 13, timeout: MAX_TIMEOUT;
+        kind: Status, timeout: MAX_TIMEOUT;
 
     /// Asks whether a named token exists. Sent by a node that cannot catch up in `default`.
     Token(query: TokenQuery) -> Token(report: Option<TokenReport>),
-        kind: Status, since: 13, timeout: Duration::from_secs(2);
+        kind: Status, timeout: Duration::from_secs(2);
 
     /// Asks for the checksums of the logs with these IDs. Sent repeatedly by their other replicas.
     States(logs: BTreeSet<u64>) -> States(reports: BTreeMap<u64, StateReport>),
-        kind: Status, since: COMPARISON_SINCE, timeout: Duration::from_secs(4);
+        kind: Status, timeout: Duration::from_secs(4);
 
     /// Asks about a log's unarchived entries. The responder sends them only to a member of that log inside its
     /// placement.
     ArchiveRelay(request: RelayRequest) -> ArchiveRelay(response: RelayResponse),
-        kind: Status, since: 13, timeout: Duration::from_secs(10);
+        kind: Status, timeout: Duration::from_secs(10);
 
     /// A step of a recovery from a lost quorum. The recovery checks the caller itself, because it cannot wait for a
     /// leader.
     Recovery(call: RecoveryCall) -> Recovery(reply: RecoveryReply),
-        kind: OwnMembership, since: 13, timeout: MAX_TIMEOUT;
+        kind: OwnMembership, timeout: MAX_TIMEOUT;
 }
 
 impl CallRequest {
@@ -278,8 +254,6 @@ pub(crate) enum CallResponse {
     KeyspaceChanged(serde_json::Value),
     /// The report for each requested keyspace, by number.
     Serving(BTreeMap<u64, ServingReport>),
-    /// The changes that the responder is making.
-    Announcements(BTreeSet<Announcement>),
     /// The changes that the responder is making, and has made.
     Locks(LockReport),
     /// The responder's Unix time in milliseconds.

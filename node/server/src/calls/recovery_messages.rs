@@ -24,7 +24,6 @@ pub(crate) enum RecoveryCall {
     /// Restores the roles of the returned nodes, and the quorum systems, in the logs with these IDs.
     Restore { logs: Vec<u64>, returned: BTreeSet<NodeId> },
 
-    // Release 0.5 rejects the following calls.
     /// Asks a fenced node for its [`FenceStatus`].
     FenceStatus,
     /// Asks for the size of the values in each of these slots, in the logs with these IDs.

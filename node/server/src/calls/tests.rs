@@ -1,4 +1,4 @@
-//! The JSON here is that of release 0.6.0. Released nodes must understand it, so it must not change.
+//! The JSON here is that of release 0.7.0. Its nodes must understand it, so it must not change.
 
 use std::cell::RefCell;
 
@@ -87,11 +87,9 @@ fn calls_about_changes_keep_their_json() {
     let query = json!({"cluster_id": 5, "name": "t", "hash": hash, "role": "admin"});
     let announced = json!([{"keyspace": "a", "id": 8}]);
 
-    check_with(ChangeKeyspace, json!({"change_keyspace": {}}), json!({"keyspace_changed": {}}));
     check_with(ForwardChange, json!({"forward_change": change}), json!({"keyspace_changed": {}}));
     check_with(MoveLeader, json!({"move_leader": transfer}), json!({"leader_moved": 3}));
     check_with(Token, json!({"token": query}), json!({"token": {"applied": 9, "exists": true}}));
-    check(Announcements, json!("announcements"), json!({"announcements": announced}));
     check(Locks, json!("locks"), json!({"locks": {"announced": announced, "history": announced}}));
 }
 
@@ -114,14 +112,6 @@ fn any_other_response_is_an_error_with_its_reason() {
     assert!(matches!(error(json!({"unknown_outcome": "r"})), CallError::UnknownOutcome(reason) if reason == "r"));
     assert!(matches!(error(json!("removed")), CallError::Removed));
     assert!(matches!(error(json!({"is_superseded": true})), CallError::Unexpected));
-}
-
-#[test]
-fn the_admission_of_release_0_2_is_understood() {
-    let proposal = r#"{"member":[{"node":1,"name":"n1","region":"r","address":"h:1"}]}"#;
-    let released = format!(r#"{{"admitted":{{"genesis":{proposal},"introduced":{proposal}}}}}"#);
-    let answer: CallResponse = serde_json::from_str(&released).expect("an answer");
-    assert!(matches!(answer, CallResponse::Admitted(admission) if admission.is_new.is_none()));
 }
 
 #[tokio::test(start_paused = true)]

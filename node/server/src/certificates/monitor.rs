@@ -87,7 +87,7 @@ impl ExpiryMonitor {
                 let caller = &self.logs.caller;
                 let peers = caller.peers(members.iter().filter(|member| connected.contains(&member.node)));
                 let mut responses = caller.gather(&peers, calls::ReportTls(report));
-                // An older release declines the call, and a failed call is repeated in the next round.
+                // A failed call is repeated in the next round.
                 while let Ok(Some(_)) = timeout_at(started_at + TLS_REPORT_INTERVAL, responses.next()).await {}
             }
             had_findings = has_findings;

@@ -31,7 +31,7 @@ pub(super) async fn fetch_reports(caller: &CallClient, replicas: &[LocalReplica]
     for LocalReplica { status, comparison, .. } in replicas {
         let mut comparator = comparison.comparator();
         for peer in caller.peers(status.newest_members()) {
-            if !status.member(peer.node).is_some_and(calls::States::is_served_by) {
+            if !status.member(peer.node).is_some_and(|member| member.connected) {
                 comparator.on_report(peer.node, None);
             } else if comparator.awaits_report(peer.node) || (is_full_round && comparator.needs_report(peer.node)) {
                 let (_, logs) = batches.entry(peer.node).or_insert((peer, Vec::new()));

@@ -11,7 +11,6 @@ use storage::Store;
 use storage::machine::LogCommand;
 use tokio::task::spawn_blocking;
 use tracing::{debug, error, info, warn};
-use transport::wire::COMPARISON_SINCE;
 
 use crate::directory::AdminState;
 
@@ -86,17 +85,12 @@ impl LocalReplica {
 
     fn view(&self, now: Duration) -> ComparisonView {
         let status = self.requests.status();
-        let mut peers = status.members.iter().filter(|member| member.node != status.node);
+        let peers = status.members.iter().filter(|member| member.node != status.node);
         ComparisonView {
             now,
             unix_seconds: base::clock::unix_time().as_secs(),
             peers: peers.clone().map(|member| member.node).collect(),
-            learners: peers
-                .clone()
-                .filter(|member| !member.voter)
-                .map(|member| member.node)
-                .collect(),
-            has_outdated_peer: peers.any(|member| member.spoke.is_some_and(|version| version < COMPARISON_SINCE)),
+            learners: peers.filter(|member| !member.voter).map(|member| member.node).collect(),
             is_leader: status.role == Role::Leader,
             can_propose: status.can_commit()
                 && status.disk.enough

@@ -225,7 +225,7 @@ async fn fetch(caller: &CallClient, rows: &[&Keyspace], cluster: &NodeStatus) ->
     logs
 }
 
-/// Returns the connected members of a keyspace that can send a report, nearest first.
+/// Returns the connected members of a keyspace, nearest first.
 fn replicas(caller: &CallClient, row: &Keyspace, cluster: &NodeStatus) -> Vec<PeerAddress> {
     let (Some(newest), Some(current)) = (row.newest(), cluster.newest()) else {
         return Vec::new();
@@ -234,7 +234,9 @@ fn replicas(caller: &CallClient, row: &Keyspace, cluster: &NodeStatus) -> Vec<Pe
     let members = members.filter(|member| newest.member(member.node).is_some());
     let connected = members.filter_map(|member| {
         let status = cluster.member(member.node)?;
-        (status.wire_version? >= calls::Reports::SINCE).then_some((status.round_trip_ms.unwrap_or(f64::MAX), member))
+        status
+            .connected
+            .then_some((status.round_trip_ms.unwrap_or(f64::MAX), member))
     });
     let mut connected: Vec<_> = connected.collect();
     connected.sort_by(|(one, _), (other, _)| other.total_cmp(one));

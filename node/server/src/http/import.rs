@@ -118,9 +118,9 @@ pub(super) fn render<T>(result: Result<T, ImportError>) -> Result<Json<T>, Error
         ImportError::Rejected(error) => kv_error_response(error),
         ImportError::UnknownStep => (StatusCode::BAD_REQUEST, error.to_string()),
         ImportError::NotMigrating | ImportError::NotMigrated => (StatusCode::CONFLICT, error.to_string()),
-        ImportError::StateIncomplete
+        ImportError::Starting
+        | ImportError::StateIncomplete
         | ImportError::StateClosed
-        | ImportError::Version(_)
         | ImportError::Read(_)
         | ImportError::Task(_) => (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
     })

@@ -136,7 +136,6 @@ impl IntoResponse for PermitError {
         let (code, again) = match &self {
             PermitError::InvalidDuration(_) => (StatusCode::BAD_REQUEST, false),
             PermitError::UnknownNode { .. } => (StatusCode::NOT_FOUND, false),
-            PermitError::Unsupported(_) => (StatusCode::NOT_IMPLEMENTED, true),
             _ => (StatusCode::CONFLICT, true),
         };
         let failure = match self {

@@ -58,7 +58,7 @@ impl IntoResponse for RevocationRequestError {
             Self::Request(cause) if cause.is_outcome_unknown() => {
                 (StatusCode::GATEWAY_TIMEOUT, FailureOutcome::Unknown)
             }
-            Self::Version(_) | Self::Request(_) => (StatusCode::SERVICE_UNAVAILABLE, FailureOutcome::Refused),
+            Self::Request(_) => (StatusCode::SERVICE_UNAVAILABLE, FailureOutcome::Refused),
         };
         let body = FailureBody {
             outcome,

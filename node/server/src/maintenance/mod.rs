@@ -25,7 +25,6 @@ use control::permits::{
 };
 use control::view::{ClusterView, DEFAULT_KEYSPACE};
 use engine::metrics::MaintenanceMetrics;
-use engine::peer_versions::{self, VersionError};
 use engine::requests::RequestError;
 use parking_lot::Mutex;
 use paxos::{Slot, Time};
@@ -37,7 +36,6 @@ use storage::machine::{Command, MaintenancePermits, PermitChange, PermitKind};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{info, warn};
-use transport::wire::MAINTENANCE_SINCE;
 
 use crate::admin::change_lock;
 use crate::cluster_logs::{ClusterLogs, LEADER_TIMEOUT, ViewError};
@@ -77,9 +75,6 @@ pub(crate) enum PermitError {
     InvalidDuration(u64),
     #[error("{node} is not a member; the members are {}", .members.join(", "))]
     UnknownNode { node: String, members: Vec<String> },
-    /// A member's build may not be able to read the list of permits.
-    #[error(transparent)]
-    Unsupported(#[from] VersionError),
     #[error("{0}")]
     Refused(Refusal),
     #[error("{0}; its earlier maintenance permit is withdrawn")]
@@ -136,9 +131,6 @@ impl MaintenanceManager {
 
     /// Grants or renews a permit, and returns the keyspaces that stop with the node (V8).
     pub(crate) async fn grant(&self, request: PermitRequest) -> Result<Vec<String>, PermitError> {
-        if self.logs.state.permits().is_none_or(|permits| permits.version == 0) {
-            peer_versions::check(&self.logs.default.status(), MAINTENANCE_SINCE, "maintenance permits")?;
-        }
         let PermitRequest { node, seconds, kind } = request;
         let granted = self.execute(request).await;
         self.record_outcome(node, granted.is_ok());

@@ -51,7 +51,7 @@ impl RecoveryService {
             let present = status.active_configurations().pop().ok_or(ExecutionError::Starting)?;
             if let Some(next) = demote_lost(&present, &record.survivors).map_err(MemberFitError::from)? {
                 let waivers = RiskWaivers::required_by(&next);
-                requests.reconfigure(next, waivers, LEADER_TIMEOUT).await?;
+                requests.reconfigure_unlocked(next, waivers, LEADER_TIMEOUT).await?;
                 return Err(ExecutionError::Changing);
             }
         }

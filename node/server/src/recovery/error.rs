@@ -31,17 +31,15 @@ pub(crate) enum ExecutionError {
     Unreachable { name: String, cause: Box<CallError> },
     #[error("{name}: {reason}")]
     Peer { name: String, reason: String },
-    #[error("nothing was changed: {0}. Every node that is not in --lost must respond, and run version 0.5 or later")]
+    #[error("nothing was changed: {0}. Every node that is not in --lost must respond")]
     NotStarted(Box<ExecutionError>),
     #[error("the recovery was interrupted: {0}. Repeat the command. If that node stays down, add it to --lost")]
     Interrupted(Box<ExecutionError>),
-    #[error(
-        "a node has not confirmed its new identity: {0}. Repeat the command. If that node runs version 0.5, upgrade it"
-    )]
+    #[error("a node has not confirmed its new identity: {0}. Repeat the command")]
     NotReadmitted(Box<ExecutionError>),
     #[error("a survivor has not passed on a node's new identity: {0}. Run the command at that survivor (--endpoints)")]
     NotForwarded(Box<ExecutionError>),
-    #[error("a node has not stored --keep-quorums: {0}. If it runs version 0.5, upgrade it")]
+    #[error("a node has not stored --keep-quorums: {0}. Repeat the command")]
     NotKept(Box<ExecutionError>),
     #[error("{0} must run this version to apply the recovered log: upgrade it")]
     NeedsUpgrade(String),

@@ -89,11 +89,8 @@ impl RecoveryService {
             introduced: next.proposal().clone(),
             record: record.clone(),
         });
-        (self
-            .logs
-            .default
-            .reconfigure(next, RiskWaivers::NONE, self.default.request_timeout))
-        .await?;
+        let (default, timeout) = (&self.logs.default, self.default.request_timeout);
+        default.reconfigure_unlocked(next, RiskWaivers::NONE, timeout).await?;
         warn!(nodes = ?senders.keys(), "rejoin: assigned new identities to fenced nodes");
         let mut result = Ok(());
         for (&node, &sender) in senders {

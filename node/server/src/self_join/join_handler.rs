@@ -11,13 +11,12 @@ use control::permits::may_hold;
 use control::view::ClusterView;
 use engine::requests::RequestError;
 use parking_lot::{Mutex, MutexGuard};
-use paxos::RiskWaivers;
 use quorum::{Member, NodeId};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 use transport::{Identity, NodeCertificate};
 
-use super::audit::record_change;
+use super::change::change_members;
 use crate::calls::{CallResponse, JoinGrant};
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::OtherKeyspaces;
@@ -25,9 +24,6 @@ use crate::revoked_nodes;
 
 /// Interval at which the members are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Timeout for the change of members.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The timeout for handling a whole request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -122,7 +118,7 @@ impl JoinHandler {
                 certificate: from.clone(),
             });
         }
-        match timeout(REQUEST_TIMEOUT, self.change_members(certificate, peer, joiner)).await {
+        match timeout(REQUEST_TIMEOUT, self.assign_identity(certificate, peer, joiner)).await {
             Ok(Ok(admission)) => CallResponse::Admitted(Box::new(admission)),
             Ok(Err(error)) => error.into(),
             Err(_elapsed) => JoinRequestError::Timeout.into(),
@@ -148,7 +144,7 @@ impl JoinHandler {
         Ok(checked.err().map(JoinRequestError::Removed))
     }
 
-    async fn change_members(
+    async fn assign_identity(
         &self,
         certificate: &NodeCertificate,
         peer: &Actor,
@@ -172,16 +168,13 @@ impl JoinHandler {
             return Err(JoinRequestError::HostNameTaken(reason));
         }
         let introduced = next.proposal().clone();
-        let lock = crate::admin::change_lock::acquire_for(&self.logs, &view).await?;
-        let change = lock.hold_during(self.logs.default.reconfigure(next, RiskWaivers::NONE, CHANGE_TIMEOUT));
-        let epoch = record_change(event.reason("self-join with an empty disk"), change)
-            .await?
-            .epoch;
+        let event = event.reason("self-join with an empty disk");
+        let epoch = change_members(&self.logs, &view, next, event).await?.epoch;
         warn!(%node, name, %epoch, "self-join: assigned a new identity to a node with an empty disk");
         Ok(JoinGrant {
             genesis,
             introduced,
-            is_new: Some(is_new),
+            is_new,
         })
     }
 }

@@ -23,7 +23,7 @@ use crate::cluster_logs::ClusterLogs;
 /// The name of the file in the data directory.
 pub(super) const FILE_NAME: &str = "promotion";
 
-/// Begins the line with the epoch. Releases up to 0.6 write no such line, and never read the file.
+/// Begins the line with the epoch. A marker of release 0.6 or earlier has no such line.
 const EPOCH_PREFIX: &str = "no vote until epoch ";
 
 const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -115,19 +115,9 @@ async fn check(logs: &ClusterLogs, me: MemberId, checked: Epoch, newest: Epoch) 
     let peers = logs.caller.peers(logs.default.status().newest_members());
     let incarnation = me.incarnation;
     let calls = (logs.caller).call_all(&peers, calls::PastVotes(VoteQuery { incarnation, checked }));
-    let mut has_older_peer = false;
-    for (_, response) in calls.join_all().await {
-        match response {
-            Ok(report) => reports.push(report),
-            Err(error) => has_older_peer |= error.is_unknown_call(),
-        }
-    }
-
-    match judge_votes(checked, &reports) {
-        // Older releases keep no history. Nodes that join them together miss epochs, and must still become voters.
-        verdict if has_gap(verdict) && has_older_peer => VoteVerdict::NoVoteUntil(newest),
-        verdict => verdict,
-    }
+    let responses = calls.join_all().await;
+    reports.extend(responses.into_iter().filter_map(|(_, response)| response.ok()));
+    judge_votes(checked, &reports)
 }
 
 /// Returns the epoch for a marker of an older release, which has checked the configurations that it has seen.

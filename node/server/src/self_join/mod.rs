@@ -23,8 +23,8 @@
 //! * [`marker`]: whether that member has been a voter before
 //! * [`used_document`]: whether a join document has been used before (A14), also without self-join
 
-mod audit;
 mod bootstrap;
+mod change;
 mod join_handler;
 pub(crate) mod joiner;
 mod marker;
@@ -41,7 +41,7 @@ use tokio::sync::watch;
 
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::OtherKeyspaces;
-pub(crate) use audit::record_change;
+pub(crate) use change::record_change;
 pub(crate) use join_handler::JoinHandler;
 pub(crate) use marker::report_votes;
 

@@ -6,14 +6,14 @@ use std::time::Duration;
 use base::audit::Event;
 use control::join::{PromotionError, PromotionPlan, UnsafePromotionError, promote};
 use engine::requests::RequestError;
-use paxos::{MemberId, RiskWaivers};
+use paxos::MemberId;
 use quorum::{Configuration, Epoch, Role};
 use settings::Settings;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use super::audit::record_change;
+use super::change::change_members;
 use super::marker;
 use crate::cluster_logs::{ClusterLogs, ViewError};
 
@@ -25,9 +25,6 @@ const REFUSAL_PAUSE: Duration = Duration::from_secs(10);
 
 /// How long an attempt waits for the check of the configurations that this node has missed.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Timeout for the change.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The reason why this node is still a learner.
 #[derive(Debug, thiserror::Error)]
@@ -47,9 +44,8 @@ enum AttemptError {
     Marker(#[from] std::io::Error),
 }
 
-/// Returns whether a node that has just been admitted should promote itself. `is_new` comes from the join handler, if
-/// its build reports it.
-pub(super) fn is_due(settings: &Settings, is_new: Option<bool>) -> bool {
+/// Returns whether a node that has just been admitted should promote itself. `is_new` comes from the join handler.
+pub(super) fn is_due(settings: &Settings, is_new: bool) -> bool {
     let Some(member) = settings.member() else { return false };
     let plan = PromotionPlan::after_admission(&settings.genesis, member, is_new);
     if plan == PromotionPlan::StaysLearner && settings.self_join.as_ref().is_some_and(|self_join| self_join.promotes) {
@@ -116,9 +112,7 @@ async fn attempt(
 
     if let Some(next) = promote(&view, me, role)? {
         let event = Event::automatic("member.promote", "the self-joined learner has caught up").target(me.node);
-        let lock = crate::admin::change_lock::acquire_for(logs, &view).await?;
-        let change = logs.default.reconfigure(next, RiskWaivers::NONE, CHANGE_TIMEOUT);
-        record_change(event, lock.hold_during(change)).await?;
+        change_members(logs, &view, next, event).await?;
     }
     Ok(())
 }

@@ -14,9 +14,9 @@ use settings::Settings;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::warn;
-use transport::{PeerAddress, Transport};
+use transport::Transport;
 
-use crate::calls::{self, CallClient, CallError};
+use crate::calls::{self, CallClient};
 use crate::options;
 use crate::waiting::WaitingPage;
 
@@ -37,7 +37,7 @@ pub(super) async fn check(
     loop {
         let calls = caller.peers(introduced.members()).into_iter().map(|peer| {
             let caller = caller.clone();
-            async move { (peer.node, ask(&caller, &peer, me.incarnation.0).await) }
+            async move { (peer.node, caller.call(&peer, calls::HasStarted(me.incarnation.0)).await) }
         });
         let mut reasons = Vec::new();
         for (node, response) in JoinSet::from_iter(calls).join_all().await {
@@ -69,23 +69,6 @@ pub(super) async fn check(
             }
         }
         sleep(RETRY_INTERVAL).await;
-    }
-}
-
-async fn ask(caller: &CallClient, peer: &PeerAddress, incarnation: u64) -> Result<StartReport, CallError> {
-    match caller.call(peer, calls::HasStarted(incarnation)).await {
-        Err(error) if error.is_response() => {}
-        result => return result,
-    }
-
-    match caller
-        .call(peer, calls::IsSuperseded(incarnation.saturating_sub(1)))
-        .await
-    {
-        Ok(true) => Ok(StartReport::Started),
-        Ok(false) => Ok(StartReport::NoRecord),
-        Err(error) if error.is_response() => Ok(StartReport::Uninformed),
-        Err(error) => Err(error),
     }
 }
 

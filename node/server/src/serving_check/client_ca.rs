@@ -9,7 +9,6 @@ use base::audit::{Event, Outcome};
 use control::serving::client_ca::{CaAction, is_waived_by_all, next_action, requirement_to_record};
 use engine::current_state::StateHandle;
 use engine::metrics::RenewalMetrics;
-use engine::peer_versions;
 use engine::requests::RequestHandle;
 use status::NodeStatus;
 use storage::machine::reply::Reply;
@@ -18,7 +17,6 @@ use tokio::sync::watch;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 use tracing::{debug, error};
-use transport::wire::POLICIES_SINCE;
 
 use super::ServingCheck;
 use crate::group::GroupHandles;
@@ -127,15 +125,8 @@ impl RequirementTask {
         }
     }
 
-    /// Proposes a change, unless a node could not apply it. After a failure, the next step plans it again.
+    /// Proposes a change. After a failure, the next step plans it again.
     async fn replace(&self, expected: ClientCaRequirement, new: ClientCaRequirement, reason: &str) {
-        let is_supported =
-            |log: &RequestHandle| peer_versions::check(&log.status(), POLICIES_SINCE, "policies").is_ok();
-        if expected == ClientCaRequirement::Unset
-            && !(is_supported(&self.log) && is_supported(&self.check.logs.default))
-        {
-            return;
-        }
         let action = admin_api::keyspaces::client_ca_action(new.is_required());
         let event = Event::automatic(action, reason).keyspace(&self.name);
         let command = PolicyCommand::ReplaceClientCa { expected, new }.encode();

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use control::serving::{ServingError, ServingReport, check_join};
 use paxos::MemberId;
-use quorum::Member;
 use storage::machine::{Keyspace, Keyspaces};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -127,21 +126,8 @@ async fn poll(check: Arc<ServingCheck>, rows: Vec<Keyspace>) -> Decisions {
         }
     }
 
-    let is_outdated = |member: &Member| {
-        let peer = status
-            .member(member.node)
-            .filter(|peer| peer.connected && peer.node != status.node);
-        peer.and_then(|peer| peer.spoke)
-            .is_some_and(|version| version < calls::Serving::SINCE)
-    };
     let decide = |row: &Keyspace| {
-        let mut known = reports.remove(&row.number).unwrap_or_default();
-        if row
-            .newest()
-            .is_some_and(|newest| newest.members().iter().any(is_outdated))
-        {
-            known.push(ServingReport::of_outdated_replica());
-        }
+        let known = reports.remove(&row.number).unwrap_or_default();
         (row.number, check_join(&row.name, check.cas.state(&row.name), &known))
     };
     rows.iter().map(decide).collect()

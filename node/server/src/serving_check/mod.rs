@@ -160,12 +160,12 @@ impl ServingCheck {
         };
         let members = by_node(present.members().iter().chain(planned.members()).cloned());
         let reports = self.collect_reports(&query, members).await;
-        // A new member that is down is a risk in the move's assessment, and releases before 0.4 send no reports.
+        // A new member that is down is a risk in the move's assessment.
         let status = self.logs.default.status();
         let is_silent = |member: &&Member| {
-            let version = status.member(member.node).and_then(|known| known.wire_version);
+            let is_connected = status.member(member.node).is_some_and(|known| known.connected);
             let is_new = present.member(member.node).is_none();
-            is_new && version >= Some(calls::Serving::SINCE) && !reports.contains_key(&member.node)
+            is_new && is_connected && !reports.contains_key(&member.node)
         };
         if let Some(member) = planned.members().iter().find(is_silent) {
             return Err(MoveCheckError::NoReport(member.name.clone()));

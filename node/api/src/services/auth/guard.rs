@@ -266,7 +266,7 @@ impl Api {
         &self,
         timeout: Duration,
         authorize: impl Fn() -> A,
-        query: impl Fn(Option<AuthVersion>) -> Q,
+        query: impl Fn(AuthVersion) -> Q,
     ) -> Result<T, Status>
     where
         A: Future<Output = Result<(), Status>>,
@@ -275,11 +275,7 @@ impl Api {
         let mut retries = ConflictRetries::default();
         let mut is_stale = false;
         loop {
-            // The leader of an older build compares no versions, so this node catches up first if it may have users.
-            // A node with a full disk cannot catch up, and must still renew leases while authentication is disabled.
-            let is_guarded = auth_query::is_supported(&self.status());
-            let may_have_users = self.inner.store.auth().enabled || self.status().needs_snapshot();
-            if is_stale || (!is_guarded && may_have_users) {
+            if is_stale {
                 if self.status().needs_snapshot() {
                     return Err(state_unavailable());
                 }
@@ -288,7 +284,7 @@ impl Api {
             // Read the version first, so that it is not newer than the users that `authorize` sees.
             let version = AuthVersion::of(&self.inner.store.auth());
             authorize().await?;
-            match query(is_guarded.then_some(version)).await {
+            match query(version).await {
                 Ok(response) => return Ok(response),
                 Err(GuardedQueryError::StaleUsers) => is_stale = true,
                 Err(GuardedQueryError::Request(failure)) => return Err(from_read_failure(failure, &self.status())),

@@ -81,7 +81,6 @@ impl Api {
 
     /// Changes users or roles.
     async fn change_users(&self, change: AuthChange, timeout: Duration) -> Result<ResponseHeader, Status> {
-        self.check_supported_by_all("users")?;
         let (revision, ()) = self.propose_unmetered(change, timeout).await?;
         Ok(self.header(revision))
     }

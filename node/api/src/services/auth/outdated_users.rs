@@ -65,13 +65,8 @@ impl Api {
         if !status.has_healthy_leader() {
             return;
         }
-        if !auth_query::is_supported(&status) {
-            // A member is too old to compare users, or its version is not known yet. Catching up has the same effect.
-            let _ = requests.read_barrier(LEADER_TIMEOUT).await;
-            return;
-        }
         let outdated = &self.inner.outdated_users.0;
-        match auth_query::send(requests, Some(AuthVersion::of(&auth)), Bytes::new(), LEADER_TIMEOUT).await {
+        match auth_query::send(requests, AuthVersion::of(&auth), Bytes::new(), LEADER_TIMEOUT).await {
             Ok(_) => outdated.store(0, Ordering::Relaxed),
             Err(GuardedQueryError::StaleUsers) => {
                 if status.needs_snapshot() || requests.read_barrier(LEADER_TIMEOUT).await.is_err() {

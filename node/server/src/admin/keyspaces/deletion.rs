@@ -74,7 +74,7 @@ impl KeyspaceAdmin {
         let command = DeletionCommand::Delete { number, at, revision };
         let entered = match lock.confirm().await {
             Ok(lock) => {
-                lock.hold_during(self.propose_deletion(command, KeyspaceChange::Delete { number, at }))
+                lock.hold_during(self.write_payload(DEFAULT, &self.default.requests, command.encode()))
                     .await
             }
             Err(lost) => Err(KeyspaceError::lock_lost(lost)),
@@ -161,19 +161,6 @@ impl KeyspaceAdmin {
         })
     }
 
-    /// Proposes `command` in `default`, or `older` while a member may not support it.
-    async fn propose_deletion(&self, command: DeletionCommand, older: KeyspaceChange) -> Result<(), KeyspaceError> {
-        let default = &self.default.requests;
-        if rollback::check_versions(&default.status()).is_err() {
-            return self.update_catalogue(older).await;
-        }
-        let applied = default.propose(command.encode(), self.default.request_timeout).await;
-        applied
-            .map_err(|failure| KeyspaceError::proposal_failed(DEFAULT, failure))?
-            .result?;
-        Ok(())
-    }
-
     /// Seals the log, so that it accepts no more writes.
     async fn seal(&self, row: &Keyspace, accept: &[DeletionRisk]) -> Result<SealOutcome, KeyspaceError> {
         let log = match self.log_of(row) {
@@ -206,8 +193,6 @@ impl KeyspaceAdmin {
             };
             settled.await.map_err(|error| left_sealed(&row.name, error))?;
         }
-        // An older node takes no lock, and may have undeleted the keyspace between the seals.
-        let revision = revision.max(log.status().revision);
         Ok(SealOutcome::Sealed { revision })
     }
 
@@ -278,18 +263,13 @@ impl KeyspaceAdmin {
                 "{name} is not deleted, so nothing is erased. First: synod keyspace delete {name}"
             )));
         };
-        // A keyspace that an older version has deleted is purged as by that version, so that a downgrade stays possible.
-        let older = KeyspaceChange::Purge { number };
-        match rollback::read_tombstone(&self.default, name)
-            .await
-            .map_err(KeyspaceError::temporary)?
-        {
-            Some(_) => {
-                self.propose_deletion(DeletionCommand::Purge { number, at }, older)
-                    .await?
-            }
-            None => self.update_catalogue(older).await?,
-        }
+        let tombstone = rollback::read_tombstone(&self.default, name).await;
+        let command = match tombstone.map_err(KeyspaceError::temporary)? {
+            Some(_) => DeletionCommand::Purge { number, at }.encode(),
+            // A keyspace that `KeyspaceChange::Delete` has deleted has no tombstone to complete.
+            None => Command::Keyspace(KeyspaceChange::Purge { number }).encode(),
+        };
+        self.write_payload(DEFAULT, &self.default.requests, command).await?;
         Ok(None)
     }
 }

@@ -4,7 +4,6 @@ use control::assessment::Change;
 use engine::requests::RequestHandle;
 use quorum::goal::{SurvivalGoal, Survive};
 use storage::machine::{GoalCommand, KeyspaceChange};
-use transport::wire::GOALS_SINCE;
 
 use super::home::{check_home, members_of};
 use super::{KeyspaceAdmin, KeyspaceError};
@@ -40,11 +39,6 @@ impl KeyspaceAdmin {
     ) -> Result<(), KeyspaceError> {
         let log = self.log_named(name)?;
         let status = log.status();
-        // If the log has a goal, the check would protect no member.
-        if status.goal.is_none() {
-            self.check_all_versions(&log, GOALS_SINCE, "survival goals")
-                .map_err(KeyspaceError::temporary)?;
-        }
         let members = members_of(&status)?;
         if let Some(home) = &home {
             self.check_inside(name, home)?;
@@ -77,7 +71,6 @@ impl KeyspaceAdmin {
     async fn end_goal(&self, name: &str, dry_run: bool) -> Result<(), KeyspaceError> {
         let log = self.log_named(name)?;
         self.await_current_status(name, &log).await?;
-        // Without a goal, nothing is written: an older build could not read the log entry.
         if dry_run || log.status().goal.is_none() {
             return Ok(());
         }

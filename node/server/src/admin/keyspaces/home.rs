@@ -6,15 +6,13 @@ use admin_api::keyspaces::InitialPlacement;
 use base::random::random_u64;
 use control::assessment::assess_creation;
 use engine::capacity::admit_keyspace;
-use engine::peer_versions;
 use engine::requests::RequestHandle;
 use quorum::{Configuration, Epoch, Member, Proposal};
 use resources::limits::check_new_keyspace;
-use settings::keyspace::{DEFAULT, check_name};
+use settings::keyspace::check_name;
 use settings::restored::RESTORE_EPOCH;
 use status::NodeStatus;
-use storage::machine::{Keyspace, KeyspaceChange, Keyspaces, PlacementCommand, PlacementRule};
-use transport::wire::KEYSPACES_SINCE;
+use storage::machine::{Keyspace, KeyspaceChange, PlacementCommand, PlacementRule};
 
 use super::placement::check_backup;
 use super::{KeyspaceAdmin, KeyspaceError};
@@ -75,14 +73,13 @@ impl KeyspaceAdmin {
                 .map_or(Ok(()), |placement| check_same_placement(row, &placement))
                 .map(|()| None);
         }
-        self.check_versions(&known)?;
         if let Some(others) = &self.default.others {
             others.check_new_name(&name).map_err(KeyspaceError::permanent)?;
         }
         let status = self.default.requests.status();
         check_members(genesis.members(), members_of(&status)?)?;
         let rule = placement
-            .map(|placement| self.initial_rule(&known, placement, &genesis))
+            .map(|placement| self.initial_rule(placement, &genesis))
             .transpose()?
             .flatten();
         check_home(genesis.members(), &home)?;
@@ -122,9 +119,6 @@ impl KeyspaceAdmin {
 
     /// Validates a move, and returns the keyspace's log.
     fn plan_move(&self, name: &str, home: &str) -> Result<RequestHandle, KeyspaceError> {
-        if name == DEFAULT {
-            self.check_versions(&*self.cached_catalogue()?)?;
-        }
         let log = self.log_named(name)?;
         self.check_inside(name, home)?;
         check_home(members_of(&log.status())?, home)?;
@@ -170,16 +164,6 @@ impl KeyspaceAdmin {
             shown.quorum_system,
             wanted.spec()
         )))
-    }
-
-    /// Checks that all members support keyspaces. The check is needed only until the first keyspace entry is written to
-    /// `default`, so after that a member that is down does not block changes.
-    fn check_versions(&self, known: &Keyspaces) -> Result<(), KeyspaceError> {
-        if *known != Keyspaces::default() {
-            return Ok(());
-        }
-        peer_versions::check(&self.default.requests.status(), KEYSPACES_SINCE, "keyspaces")
-            .map_err(KeyspaceError::temporary)
     }
 }
 

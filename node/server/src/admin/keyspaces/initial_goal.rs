@@ -12,7 +12,6 @@ use settings::keyspace::DEFAULT;
 use status::{NodeStatus, Role};
 use storage::machine::{GoalCommand, KeyspaceChange};
 use tracing::{info, warn};
-use transport::wire::GOALS_SINCE;
 
 use super::home::{check_home, members_of};
 use super::{KeyspaceAdmin, KeyspaceError};
@@ -80,7 +79,6 @@ impl KeyspaceAdmin {
 
         let (survive, region, adapt) = (goal.survive, goal.home.clone(), false);
         check_home(members, &region)?;
-        (self.check_all_versions(log, GOALS_SINCE, "survival goals")).map_err(KeyspaceError::temporary)?;
         let home = Some(region.clone());
         let change = Change::SetGoal {
             log: DEFAULT.to_owned(),

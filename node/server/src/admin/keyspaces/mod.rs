@@ -32,7 +32,6 @@ use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, KvError};
 use tracing::info;
 
 use engine::current_state::StateHandle;
-use engine::peer_versions::{self, VersionError};
 use engine::requests::{ChangeLock, RequestError, RequestHandle};
 use settings::keyspace::DEFAULT;
 
@@ -140,11 +139,10 @@ impl KeyspaceAdmin {
                 system,
                 accept,
                 backup,
-                strict,
+                strict: _,
                 dry_run,
             } => {
                 let request = PlaceRequest {
-                    strict,
                     regions,
                     home,
                     system,
@@ -243,15 +241,6 @@ impl KeyspaceAdmin {
         }
         self.log_of(row)
             .map_err(|reason| KeyspaceError::unserved(name, &reason))
-    }
-
-    /// Checks the wire versions of a log's members. Also checks the cluster's members, because they eventually become
-    /// members of every keyspace.
-    fn check_all_versions(&self, log: &RequestHandle, since: u16, what: &str) -> Result<(), VersionError> {
-        let statuses = [log.status(), self.default.requests.status()];
-        statuses
-            .iter()
-            .try_for_each(|status| peer_versions::check(status, since, what))
     }
 
     /// Proposes a change. The inner error is a rejection by the state machine.

@@ -5,14 +5,12 @@ use std::collections::BTreeSet;
 use admin_api::keyspaces::InitialPlacement;
 use archive::BucketUrl;
 use control::assessment::{Change, Risk};
-use engine::peer_versions;
 use quorum::{Configuration, Member};
 use serde_json::{Value, json};
 use settings::keyspace::DEFAULT;
 use status::{NodeStatus, SystemChooser};
 use storage::machine::reply::Reply;
-use storage::machine::{Keyspace, KeyspaceChange, Keyspaces, PlacementBackup, PlacementCommand, PlacementRule};
-use transport::wire::PLACEMENT_SINCE;
+use storage::machine::{Keyspace, KeyspaceChange, PlacementBackup, PlacementCommand, PlacementRule};
 
 use super::home::check_home;
 use super::move_plan::MovePlanner;
@@ -26,7 +24,6 @@ pub(super) struct PlaceRequest {
     pub(super) system: Option<String>,
     pub(super) accept: Vec<Risk>,
     pub(super) backup: Option<PlacementBackup>,
-    pub(super) strict: bool,
     pub(super) dry_run: bool,
 }
 
@@ -49,7 +46,6 @@ impl KeyspaceAdmin {
                 "{name} is being restored or migrated: let that finish, and repeat the command"
             )));
         }
-        self.check_placement_support(&known)?;
         let (present, cluster) = (newest_of(&status)?, newest_of(&cluster_status)?);
         let mut rule = self.rule_for(row, &request, &status.home, &cluster)?;
         let planner = MovePlanner {
@@ -79,9 +75,6 @@ impl KeyspaceAdmin {
             let mut accepted = [planner.waived_risks(&rule), request.accept].concat();
             // A placement that cannot be reached is never stored.
             accepted.retain(|risk| !Risk::KeyspaceStuck.is_accepted(&[*risk]));
-            if !request.strict {
-                accepted.extend(assessment.risks_judged_by_client(name));
-            }
             assessment.admit(&accepted).map_err(|refusal| KeyspaceError {
                 retryable: refusal.is_temporary(),
                 is_lock_lost: false,
@@ -113,7 +106,6 @@ impl KeyspaceAdmin {
     /// Returns the rule for a new keyspace, or `None` if it needs none.
     pub(super) fn initial_rule(
         &self,
-        known: &Keyspaces,
         placement: InitialPlacement,
         genesis: &Configuration,
     ) -> Result<Option<PlacementRule>, KeyspaceError> {
@@ -129,11 +121,7 @@ impl KeyspaceAdmin {
                 outside.name, outside.region
             )));
         }
-        if rule == PlacementRule::default() {
-            return Ok(None);
-        }
-        self.check_placement_support(known)?;
-        Ok(Some(rule))
+        Ok((rule != PlacementRule::default()).then_some(rule))
     }
 
     /// Proposes a change of the catalogue, and returns the changed entry.
@@ -150,15 +138,6 @@ impl KeyspaceAdmin {
             Reply::Keyspace(row) => Ok(row.map(|row| *row)),
             _ => Ok(None),
         }
-    }
-
-    /// Checks that all members support placements. Once the catalogue has one, the check would protect no member.
-    fn check_placement_support(&self, known: &Keyspaces) -> Result<(), KeyspaceError> {
-        if known.catalogue.values().any(|row| row.placement.is_some()) {
-            return Ok(());
-        }
-        peer_versions::check(&self.default.requests.status(), PLACEMENT_SINCE, "placement by region")
-            .map_err(KeyspaceError::temporary)
     }
 
     /// Returns the requested rule, without a quorum system. `home` is the keyspace's current home region.

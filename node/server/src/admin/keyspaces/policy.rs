@@ -6,7 +6,6 @@ use control::serving::TenantCa;
 use engine::requests::RequestHandle;
 use settings::keyspace::DEFAULT;
 use storage::machine::{Alarm, PolicyCommand};
-use transport::wire::POLICIES_SINCE;
 
 use super::{KeyspaceAdmin, KeyspaceError};
 use crate::group::quota_alarm::encode_disarm;
@@ -19,7 +18,7 @@ impl KeyspaceAdmin {
         bytes: Option<NonZeroU64>,
     ) -> Result<Option<String>, KeyspaceError> {
         let log = self.log_named(name)?;
-        self.write_policy(name, &log, PolicyCommand::LimitSize(bytes), "size limits")
+        self.write_payload(name, &log, PolicyCommand::LimitSize(bytes).encode())
             .await?;
         let mut status = (*log.status()).clone();
         status.size_limit = bytes.map(NonZeroU64::get);
@@ -54,7 +53,6 @@ impl KeyspaceAdmin {
 
     /// Requires an own client CA, or drops that requirement. Returns a remark on the members that may not follow.
     pub(super) async fn set_client_ca(&self, name: &str, own: bool) -> Result<Option<String>, KeyspaceError> {
-        const FEATURE: &str = "a replicated client CA requirement";
         if name == DEFAULT {
             return Err(KeyspaceError::permanent(
                 "the keyspace default cannot have its own client CA: it uses client_tls.trusted_ca_file",
@@ -75,12 +73,8 @@ impl KeyspaceAdmin {
             (!names.is_empty()).then(|| names.join(", "))
         };
         if own {
-            // During an upgrade, the files suffice if every member has one. The replicas record the requirement later.
-            let has_files = !members.is_empty() && list(|ca| ca != Some(TenantCa::Loaded)).is_none();
-            if !has_files || self.check_all_versions(&log, POLICIES_SINCE, FEATURE).is_ok() {
-                self.write_policy(name, &log, PolicyCommand::RequireClientCa, FEATURE)
-                    .await?;
-            }
+            self.write_payload(name, &log, PolicyCommand::RequireClientCa.encode())
+                .await?;
             return Ok(list(|ca| ca.is_some_and(|ca| ca != TenantCa::Loaded)).map(|nodes| {
                 format!("{name} accepts no client on {nodes} until {name}.pem is in client_tls.keyspace_ca_dir there")
             }));
@@ -91,26 +85,10 @@ impl KeyspaceAdmin {
                 "the CA of {name} is still loaded on {nodes}: remove {name}.pem from client_tls.keyspace_ca_dir there"
             )));
         }
-        self.write_policy(name, &log, PolicyCommand::DropClientCa, FEATURE)
+        self.write_payload(name, &log, PolicyCommand::DropClientCa.encode())
             .await?;
         Ok(list(|ca| ca.is_none()).map(|nodes| {
             format!("no response from {nodes}: a member that returns with {name}.pem requires that CA again")
         }))
-    }
-
-    async fn write_policy(
-        &self,
-        name: &str,
-        log: &RequestHandle,
-        command: PolicyCommand,
-        feature: &str,
-    ) -> Result<(), KeyspaceError> {
-        let status = log.status();
-        // If the log has a policy, the check would protect no member.
-        if status.size_limit.is_none() && !status.own_client_ca {
-            self.check_all_versions(log, POLICIES_SINCE, feature)
-                .map_err(KeyspaceError::temporary)?;
-        }
-        self.write_payload(name, log, command.encode()).await
     }
 }

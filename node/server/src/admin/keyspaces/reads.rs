@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use storage::machine::{KeyspaceChange, ReadMode};
-use transport::wire::LOCAL_READS_SINCE;
 
 use super::{KeyspaceAdmin, KeyspaceError};
 
@@ -27,17 +26,11 @@ impl KeyspaceAdmin {
                 longest.as_millis()
             )));
         }
-        let upgraded = self.check_all_versions(&log, LOCAL_READS_SINCE, "local reads");
-        match (upgraded, write_within) {
-            (Err(reason), Some(_)) if !log.status().reads.everywhere => Err(KeyspaceError::temporary(reason)),
-            // Local reads are already disabled, so write nothing: an older build could not read the log entry.
-            (Err(_), None) if !log.status().reads.everywhere => Ok(()),
-            _ if dry_run => Ok(()),
-            _ => {
-                let reads =
-                    write_within.map_or(ReadMode::AtLeader, |write_within| ReadMode::Everywhere { write_within });
-                self.write(name, &log, KeyspaceChange::Reads(reads)).await
-            }
+        if dry_run {
+            return Ok(());
         }
+
+        let reads = write_within.map_or(ReadMode::AtLeader, |write_within| ReadMode::Everywhere { write_within });
+        self.write(name, &log, KeyspaceChange::Reads(reads)).await
     }
 }

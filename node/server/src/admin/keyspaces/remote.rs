@@ -16,16 +16,7 @@ use transport::PeerAddress;
 
 use super::{KeyspaceAdmin, KeyspaceError};
 use crate::admin::token_check;
-use crate::calls::{self, Call, CallError, CallResponse, ForwardedChange, ask_replicas};
-
-/// The first wire version whose deletions may require an ID.
-const REQUIRED_ID_SINCE: u16 = 13;
-
-/// The first wire version that distinguishes [`CallResponse::UnknownOutcome`] from [`CallResponse::Later`].
-const UNKNOWN_OUTCOME_SINCE: u16 = 13;
-
-/// How a replica begins its response to a request that it does not know. Released versions send this text.
-const UNKNOWN_REQUEST: &str = "a replica cannot decode the request";
+use crate::calls::{self, CallError, CallResponse, ForwardedChange, ask_replicas};
 
 /// How many replicas of a keyspace are asked before a request gives up.
 const MAX_ATTEMPTS: usize = 2;
@@ -102,28 +93,17 @@ impl KeyspaceAdmin {
             return self.execute(request).await;
         };
         let (_, _, is_dry_run) = request.describe();
+        let change = ForwardedChange {
+            request: serde_json::to_value(&request).map_err(KeyspaceError::permanent)?,
+            caller: actor.name.clone(),
+            address: actor.address,
+            token: token_check::describe(&self.default.state, actor),
+            incarnation: caller.incarnation,
+        };
+
         let (mut last_error, mut may_have_effect) = (None, false);
         for replica in self.replicas(row).iter().take(MAX_ATTEMPTS) {
-            let version = self.wire_version(replica.node);
-            let encoded = match version {
-                Some(..REQUIRED_ID_SINCE) => serde_json::to_value(request.clone().with_required_id(None)),
-                _ => serde_json::to_value(&request),
-            };
-            let encoded = encoded.map_err(KeyspaceError::permanent)?;
-            let result = if version.is_some_and(|version| version < calls::ForwardChange::SINCE) {
-                caller.call(replica, calls::ChangeKeyspace(encoded)).await
-            } else {
-                let change = ForwardedChange {
-                    request: encoded,
-                    caller: actor.name.clone(),
-                    address: actor.address,
-                    token: token_check::describe(&self.default.state, actor),
-                    incarnation: caller.incarnation,
-                };
-                caller.call(replica, calls::ForwardChange(change)).await
-            };
-
-            match result {
+            match caller.call(replica, calls::ForwardChange(change.clone())).await {
                 Ok(response) => return Ok(response),
                 Err(CallError::Never(mut reason)) => {
                     if may_have_effect && !is_dry_run {
@@ -132,17 +112,7 @@ impl KeyspaceAdmin {
                     last_error = Some(KeyspaceError::permanent(reason));
                     break;
                 }
-                Err(CallError::Later(reason)) if reason.starts_with(UNKNOWN_REQUEST) => {
-                    last_error = Some(KeyspaceError::temporary(format!(
-                        "node {}, a replica of {}, runs an older version that does not support this request: \
-                         upgrade it",
-                        replica.node, row.name
-                    )));
-                }
-                Err(CallError::Later(reason)) => {
-                    may_have_effect |= version.is_none_or(|version| version < UNKNOWN_OUTCOME_SINCE);
-                    last_error = Some(KeyspaceError::temporary(reason));
-                }
+                Err(CallError::Later(reason)) => last_error = Some(KeyspaceError::temporary(reason)),
                 Err(CallError::UnknownOutcome(reason)) => {
                     (may_have_effect, last_error) = (true, Some(KeyspaceError::temporary(reason)));
                 }
@@ -156,15 +126,14 @@ impl KeyspaceAdmin {
         result.map_err(|error| error.after_unknown_outcome_if(may_have_effect && !is_dry_run))
     }
 
-    fn wire_version(&self, node: NodeId) -> Option<u16> {
-        self.default.requests.status().member(node)?.wire_version
-    }
-
     /// Executes a request of `actor` that the node `via` has forwarded. It is never forwarded again.
     pub(crate) async fn serve_forwarded(&self, request: Value, actor: &Actor, via: NodeId) -> CallResponse {
+        let node = self.catalogue.node;
         let request: KeyspaceRequest = match serde_json::from_value(request) {
             Ok(request) => request,
-            Err(error) => return CallResponse::Later(format!("{UNKNOWN_REQUEST}: {error}")),
+            Err(error) => {
+                return CallResponse::Later(format!("upgrade node {node}, which cannot decode this: {error}"));
+            }
         };
         let (action, name, is_dry_run) = request.describe();
         let executed = if is_dry_run {
@@ -181,10 +150,9 @@ impl KeyspaceAdmin {
             }
             executed
         };
-        let is_older_caller = matches!(self.wire_version(via), Some(..UNKNOWN_OUTCOME_SINCE));
         match executed {
             Ok(response) => CallResponse::KeyspaceChanged(response),
-            Err(error) if error.is_outcome_unknown && !is_older_caller => CallResponse::UnknownOutcome(error.reason),
+            Err(error) if error.is_outcome_unknown => CallResponse::UnknownOutcome(error.reason),
             Err(error) if error.retryable => CallResponse::Later(error.reason),
             Err(error) => CallResponse::Never(error.reason),
         }

@@ -124,7 +124,7 @@ impl ActionExecutor {
             .detail("system", &to)
             .detail("members", names.join(", "));
         let (event, result) = event
-            .during(self.requests.reconfigure(next, waivers, self.timeout))
+            .during(self.requests.reconfigure_unlocked(next, waivers, self.timeout))
             .await;
         match &result {
             Ok(_) => event.record(audit::Outcome::Succeeded),

@@ -69,7 +69,7 @@ impl MultiLogCluster {
             }
         };
         let member = admission.next.member(joiner.node()).expect("the node is admitted");
-        let plan = PromotionPlan::after_admission(&self.plan.configuration, member, Some(admission.is_new));
+        let plan = PromotionPlan::after_admission(&self.plan.configuration, member, admission.is_new);
         self.machines[joiner.index()].is_promotion_due = plan == PromotionPlan::Due;
         self.tally.coverage.hit(CoveragePoint::SelfJoined);
         Ok(Some((
