@@ -12,7 +12,7 @@ use clap::{ArgGroup, Args};
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::placement::describe_regions;
-use control::assessment::{AssessmentReport, Risk};
+use control::assessment::AssessmentReport;
 use quorum::goal::Survive;
 use quorum::{Configuration, Proposal};
 use serde::Deserialize;
@@ -75,29 +75,25 @@ pub(super) struct PlaceArgs {
     admin: AdminTarget,
 }
 
-/// The first wire version whose nodes accept `strict` with a placement.
-const STRICT_SINCE: u16 = 12;
-
 /// A node's response to [`KeyspaceRequest::Place`].
 #[derive(Deserialize)]
 struct PlaceResponse {
     present: Proposal,
     planned: Proposal,
     version: u64,
-    /// Older nodes send none.
-    assessment: Option<AssessmentReport>,
+    assessment: AssessmentReport,
 }
 
 impl PlaceArgs {
     pub(super) fn run(&self) -> Result<()> {
         let (name, nodes) = (self.name.as_str(), self.admin.nodes());
         regions::warn_of_similar(&nodes, self.placement.choice().regions().iter().chain(&self.home));
-        let plan = self.send(&nodes, true, false)?;
+        let plan = self.send(&nodes, true)?;
         let live = ClusterStatus::fetch_all(&nodes.admin)?;
         let before = Configuration::new(plan.present)?;
         let after = before.followed_by(plan.planned)?;
         if !before.is_same(&after) {
-            self.preview(&nodes, &live, [&before, &after], plan.assessment.as_ref())?;
+            self.preview(&nodes, &live, [&before, &after], &plan.assessment)?;
         }
         if self.dry_run {
             let members: Vec<&str> = after.members().iter().map(|member| member.name.as_str()).collect();
@@ -106,9 +102,8 @@ impl PlaceArgs {
             print_step("done", &text);
             return Ok(());
         }
-        // The members may have changed since the preview, so the node checks the risks again, if all nodes can.
-        let strict = engine::peer_versions::check(live.most_current(), STRICT_SINCE, "assessments").is_ok();
-        let version = self.send(&nodes, false, strict && plan.assessment.is_some())?.version;
+        // The members may have changed since the preview, so the node checks the risks again.
+        let version = self.send(&nodes, false)?.version;
         if self.wait.is_zero() {
             let text =
                 format!("the placement of {name} is stored; `synod keyspace list` shows the progress of the move");
@@ -130,19 +125,16 @@ impl PlaceArgs {
         Ok(())
     }
 
-    fn send(&self, nodes: &KeyspaceClient<'_>, dry_run: bool, strict: bool) -> Result<PlaceResponse> {
+    fn send(&self, nodes: &KeyspaceClient<'_>, dry_run: bool) -> Result<PlaceResponse> {
         let choice = self.placement.choice();
-        let mut accept = RiskKind::to_risks(&self.accept);
-        // Older nodes know only these risks.
-        accept.retain(|risk| strict || matches!(risk, Risk::OneDisk | Risk::OneZone));
         let response = nodes.request_with_retries(&KeyspaceRequest::Place {
             name: self.name.clone(),
             regions: choice.regions.unwrap_or_default(),
             home: self.home.clone(),
             system: self.system.clone(),
-            accept,
+            accept: RiskKind::to_risks(&self.accept),
             backup: choice.backup,
-            strict,
+            strict: true,
             dry_run,
         })?;
         serde_json::from_value(response).context("the node's response is not a placement plan")
@@ -154,7 +146,7 @@ impl PlaceArgs {
         nodes: &KeyspaceClient<'_>,
         live: &ClusterStatus,
         [before, after]: [&Configuration; 2],
-        assessment: Option<&AssessmentReport>,
+        assessment: &AssessmentReport,
     ) -> Result<()> {
         // Whoever set the goal to survive a zone has accepted that one region may commit alone.
         let goal = nodes.find(&self.name).and_then(|shown| shown.goal);
@@ -168,7 +160,7 @@ impl PlaceArgs {
             after,
             round_trips: &live.round_trips(),
             down: &Availability::evaluate(live).unavailable(),
-            assessment,
+            assessment: Some(assessment),
             accept: &accept,
         };
         comparison.print(false);

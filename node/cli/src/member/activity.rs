@@ -9,7 +9,6 @@ use anyhow::Result;
 use client::survey::admin::keyspace_of;
 use client::survey::availability::Availability;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
-use engine::driver::VOTE_REPORTS_SINCE;
 use paxos::MemberId;
 use quorum::Member;
 use status::{Abstention, MemberStatus, NodeStatus};
@@ -51,7 +50,7 @@ pub(super) fn has_run(live: &ClusterStatus, member: &Member) -> bool {
         let mut initial_members = status.genesis.iter().flat_map(|genesis| &genesis.members);
         initial_members.any(|initial| MemberId::of(initial) == MemberId::of(member))
     };
-    // In older versions, only the leader reports whether it has had contact with a member.
+    // A leader also knows of contact from the member's progress.
     let is_heard = |seen: &MemberStatus| seen.started == Some(true) || seen.kept.is_some_and(|kept| kept > 0);
     live.nodes.iter().any(|(_, status)| is_initial_member(status))
         || reports(live, member).any(|(_, seen)| is_heard(seen))
@@ -71,19 +70,12 @@ fn reports<'l>(
 
 /// Returns the member's activity, and whether that result is final.
 fn classify(live: &ClusterStatus, member: &Member) -> (MemberActivity, bool) {
-    let mut informed = reports(live, member)
-        .filter(|(_, seen)| seen.started.is_some())
-        .peekable();
-    if informed.peek().is_none() {
-        // Older versions do not report whether a member has started.
-        return (MemberActivity::Stopped, true);
-    }
     let now = Availability::evaluate(live);
     let is_connected = !now.down.contains(&member.node);
     if !has_run(live, member) {
         // A node without a leader may have missed the member's start. In a keyspace other than `default`, a connected
         // member is about to start the keyspace automatically, unless it has lost the keyspace's directory.
-        let is_certain = informed.any(|(status, _)| status.is_current() && status.healthy)
+        let is_certain = reports(live, member).any(|(status, _)| status.is_current() && status.healthy)
             && !(is_connected && keyspace_of(&live.nodes[0].0).is_some());
         let activity = if is_certain {
             MemberActivity::Unstarted
@@ -96,11 +88,10 @@ fn classify(live: &ClusterStatus, member: &Member) -> (MemberActivity, bool) {
         return (MemberActivity::Stopped, true);
     }
     // Only the member's own response proves that it is running. Its peers may still report a connection for seconds
-    // after its process has exited, and with an older version, a connection does not show whether the member serves
-    // this keyspace.
+    // after its process has exited.
     if reports(live, member).any(|(status, _)| status.node == member.node) {
         (MemberActivity::Running, true)
-    } else if informed.any(|(_, seen)| seen.wire_version >= Some(VOTE_REPORTS_SINCE)) {
+    } else if reports(live, member).any(|(_, seen)| seen.wire_version.is_some()) {
         (MemberActivity::Running, false)
     } else {
         (MemberActivity::Stopped, true)

@@ -8,11 +8,8 @@ use anyhow::{Result, bail};
 use backup::RestoreSteps;
 use client::admin::import::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, retry_until};
 use client::admin::{AdminError, RetryPolicy, calls};
-use client::survey::cluster_status::ClusterStatus;
-use engine::peer_versions;
 use status::{BackupStatus, NodeStatus};
 use storage::machine::{CopyStep, RollbackCommand, RollbackPage, RollbackProgress, RollbackStep};
-use transport::wire::ROLLBACK_SINCE;
 
 use crate::keyspace_client::AdminTarget;
 use crate::output::progress_bar;
@@ -27,13 +24,10 @@ impl<'a> LiveKeyspace<'a> {
         self.sender.name
     }
 
-    /// Fails unless the keyspace serves clients, and the cluster supports rollbacks.
+    /// Fails unless the keyspace serves clients.
     pub(super) fn open(name: &'a str, admin: &'a AdminTarget) -> Result<LiveKeyspace<'a>> {
-        let nodes = admin.nodes();
-        // Any node of the cluster may later become a member of the keyspace.
-        let cluster = ClusterStatus::fetch(&nodes.admin)?;
-        peer_versions::check(cluster.most_current(), ROLLBACK_SINCE, "rollbacks")?;
-        match nodes.find(name) {
+        let listed = admin.nodes().client().send(&calls::list_keyspaces())?;
+        match listed.iter().find(|known| known.name == name) {
             None => bail!("there is no keyspace {name} in this cluster. `synod backup restore` restores a purged one"),
             Some(found) if found.deleted.is_some() => bail!("{name} is deleted: undelete it first"),
             Some(found) if found.restoring => bail!("a restore or migration into {name} is unfinished"),
