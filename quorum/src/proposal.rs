@@ -32,7 +32,7 @@ pub struct Proposal {
     /// The quorum system.
     pub system: SystemSpec,
     /// The members, in any order.
-    #[serde(rename = "member", alias = "members")]
+    #[serde(rename = "member")]
     pub members: Vec<Member>,
 }
 
@@ -52,7 +52,7 @@ struct RawProposal {
     alpha: u32,
     #[serde(default = "default_system")]
     system: UnresolvedSpec,
-    #[serde(rename = "member", alias = "members")]
+    #[serde(rename = "member")]
     members: Vec<Member>,
 }
 
