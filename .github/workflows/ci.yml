@@ -28,7 +28,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The public API is compared with the last release.
+          # Some tests read the files of the last release.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/cache@v4

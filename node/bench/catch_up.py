@@ -82,8 +82,8 @@ class CatchUp(Synod):
                 settings.write(
                     f'cluster = "catch-up"\nnode = {node}\ndata_dir = "d{node}"\nsystem = "majority"\n\n'
                     f'[listen]\npeers = "127.0.0.1:{peers[index]}"\nclients = "127.0.0.1:{self.clients[index]}"\n'
-                    f'http = "127.0.0.1:{self.pages[index]}"\n\n[certificates]\nauthority = "certs/ca.pem"\n'
-                    f'certificate = "certs/node-{node}.pem"\nkey = "certs/node-{node}.key"\n\n'
+                    f'http = "127.0.0.1:{self.pages[index]}"\n\n[certificates]\nca_file = "certs/ca.pem"\n'
+                    f'cert_file = "certs/node-{node}.pem"\nkey_file = "certs/node-{node}.key"\n\n'
                     f'[limits]\nmax_log_bytes = "64MiB"\n\n{tables}'
                 )
         for index in range(VOTERS):

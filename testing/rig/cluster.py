@@ -281,14 +281,14 @@ class Synod(Cluster):
         for index in range(self.members):
             node, host = index + 1, self.hosts[index]
             path = os.path.join(self.folder, f"m{node}.toml")
-            certificate = f'certificate = "certs/node-{node}.pem"\nkey = "certs/node-{node}.key"\n\n'
+            certificate = f'cert_file = "certs/node-{node}.pem"\nkey_file = "certs/node-{node}.key"\n\n'
             if self.tls:
                 certificate += f'[client_tls]\ncert_file = "certs/node-{node}.pem"\nkey_file = "certs/node-{node}.key"\n\n'
             with open(path, "w") as settings:
                 settings.write(
                     f'cluster = "compare"\nnode = {node}\ndata_dir = "d{node}"\nsystem = "{self.arguments.system}"\n\n'
                     f'[listen]\npeers = "{host}:{peers[index]}"\nclients = "{host}:{self.clients[index]}"\n'
-                    f'http = "{host}:{self.pages[index]}"\n\n[certificates]\nauthority = "certs/ca.pem"\n'
+                    f'http = "{host}:{self.pages[index]}"\n\n[certificates]\nca_file = "certs/ca.pem"\n'
                     f"{certificate}{tables}"
                 )
             self.spawn([self.arguments.synod, "start", "--settings", path, "--bootstrap", *self.more(index), *self.extra()])

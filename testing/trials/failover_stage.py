@@ -63,7 +63,7 @@ class ZonedSynod(Far, Synod):
 
     def more(self, index: int) -> list[str]:
         # A baseline build may know only the old name of `admin.token_file`.
-        return ["--set", f"reluctance={self.arguments.reluctances[index]}", "--set", f"operators.token_file={TOKEN_FILE}"]
+        return ["--set", f"reluctance={self.arguments.reluctances[index]}", "--set", f"admin.token_file={TOKEN_FILE}"]
 
     def member_keys(self, index: int) -> str:
         return f'zone = "{self.names[index]}"\n'

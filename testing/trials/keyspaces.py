@@ -69,7 +69,7 @@ class Keyspaces(Synod):
             number = len(self.names)
             region = home or self.regions[number % self.members]
             self.names.append(f"k{number}")
-            self.run_once([self.arguments.synod, "keyspace", "create", self.names[-1], "--home", region, "--endpoint", page])
+            self.run_once([self.arguments.synod, "keyspace", "create", self.names[-1], "--home", region, "--endpoints", page])
 
     def shown(self, index: int) -> list[dict[str, Any]]:
         """All keyspaces but `default`, as a node sees them."""

@@ -34,7 +34,7 @@ from rig.apiserver import ApiServer
 from rig.cluster import require, run_script
 from rig.writer import Writer
 from seaweedfs import CREDENTIALS, SeaweedFS
-from take_over_stage import wait_for
+from migrate_stage import wait_for
 
 Clients = dict[str, KeyspaceClient]
 # Five, so that twenty rounds combine each with both sites and both kinds of loss.

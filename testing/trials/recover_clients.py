@@ -11,7 +11,7 @@ from recover_sites import LOCAL_CLIENT, Sites
 from rig.apiserver import MAPS, ApiServer, config_map, version
 from rig.cluster import require
 from rig.gateway import UNANSWERED, decode, encode
-from take_over_stage import wait_for
+from migrate_stage import wait_for
 
 ROOT = {"name": "root", "password": "trial"}
 REVISION_JUMP = 1_000_000_000

@@ -13,7 +13,7 @@ from recover_sites import Sites
 from rig.cluster import require
 from rig.gateway import decode, encode
 from rig.processes import running
-from take_over_stage import wait_for
+from migrate_stage import wait_for
 
 Victim = Literal["nothing", "the command", "a survivor"]
 

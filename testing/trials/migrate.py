@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Trials of `synod take-over` with real clusters on this machine. `./dev take-over` installs what they need.
+"""Trials of `synod migrate` with real clusters on this machine. `./dev migrate` installs what they need.
 
 clients   moves Kubernetes' API server, Patroni and etcd's own client from etcd to a keyspace and back, while they write
 kills     kills the command, both leaders and both lines at each step of the switch
@@ -10,13 +10,13 @@ import argparse
 import os
 import tempfile
 
-import take_over_clients
-import take_over_kills
-import take_over_large
+import migrate_clients
+import migrate_kills
+import migrate_large
 from rig import peer
 from rig.cluster import run_script
 
-TRIALS = {"clients": take_over_clients.run, "kills": take_over_kills.run, "large": take_over_large.run}
+TRIALS = {"clients": migrate_clients.run, "kills": migrate_kills.run, "large": migrate_large.run}
 
 
 def main() -> int:

@@ -17,7 +17,7 @@ from rig.cluster import fetch, free_port, require
 from rig.gateway import UNANSWERED, decode
 from rig.processes import running
 from rig.writer import longest_gap
-from take_over_stage import CheckedWriter, New, Old, Store, succeeds, take_over, wait_for
+from migrate_stage import CheckedWriter, New, Old, Store, succeeds, migrate, wait_for
 
 # Seconds without an acknowledged write at the switch, at most.
 PAUSE = 2
@@ -180,7 +180,7 @@ def run(arguments: argparse.Namespace) -> None:
     require(arguments.apiserver and arguments.patroni, "this trial needs --apiserver and --patroni")
     with Old(arguments) as etcd, New(arguments) as synod, ExitStack() as stack:
         old, new = Store(etcd.clients), Store(synod.orders)
-        stack.enter_context(running(take_over(arguments, etcd.clients, synod.pages, "orders")))
+        stack.enter_context(running(migrate(arguments, etcd.clients, synod.pages, "orders")))
         wait_for("the copy is equal", lambda: synod.is_equal("orders"))
         given = (arguments, synod.folder, old.urls() + new.urls(), stack)
         patroni, kubernetes, client = Patroni(*given), Kubernetes(*given), Client(*given)
@@ -192,14 +192,14 @@ def run(arguments: argparse.Namespace) -> None:
             program.writer.goes_on(50)
 
         since = time.monotonic()
-        print(succeeds(take_over(arguments, etcd.clients, synod.pages, "orders", "--switch")), end="")
+        print(succeeds(migrate(arguments, etcd.clients, synod.pages, "orders", "--switch")), end="")
         etcd.kill(*range(etcd.members))
         pause = judge("to Synod", since, new, programs, patroni, lock)
 
         # It demotes its primary if the restore takes longer than its `retry_timeout`.
         patroni.pause(True)
         since, backup = time.monotonic(), os.path.join(etcd.folder, "back.db")
-        print(succeeds(take_over(arguments, etcd.clients, synod.pages, "orders", "--back")), end="")
+        print(succeeds(migrate(arguments, etcd.clients, synod.pages, "orders", "--rollback")), end="")
         etcd.run_once(["etcdctl", "--endpoints", new.urls()[0], "snapshot", "save", backup])
         etcd.restore(backup)
         patroni.pause(False)

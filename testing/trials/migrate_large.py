@@ -15,7 +15,7 @@ from typing import Any
 from rig import generator
 from rig.cluster import Cluster, Synod, require
 from rig.processes import running
-from take_over_stage import New, Old, Store, succeeds, take_over, wait_for
+from migrate_stage import New, Old, Store, succeeds, migrate, wait_for
 
 VALUE = 2000
 # Seconds of each measurement.
@@ -85,7 +85,7 @@ def copy(arguments: argparse.Namespace, etcd: Old, synod: New) -> None:
     measure(arguments, etcd, synod)
     alone = [measure(arguments, etcd, synod) for _ in range(ALONE)]
     with on_half(1):
-        command = take_over(arguments, etcd.clients, synod.pages, "orders", *(["--rate", arguments.rate] if arguments.rate else []))
+        command = migrate(arguments, etcd.clients, synod.pages, "orders", *(["--rate", arguments.rate] if arguments.rate else []))
     with running(command):
         begun = time.monotonic()
         runs: list[tuple[Any, Any]] = []
@@ -97,7 +97,7 @@ def copy(arguments: argparse.Namespace, etcd: Old, synod: New) -> None:
     during = tell(f"while it is copied, {took:.0f} s at most", runs[:-1] or runs)
     before = tell("before and after", alone + [measure(arguments, etcd, synod) for _ in range(ALONE)])
     begun = time.monotonic()
-    print(succeeds(take_over(arguments, etcd.clients, synod.pages, "orders", "--switch", "--yes"), 1800), end="")
+    print(succeeds(migrate(arguments, etcd.clients, synod.pages, "orders", "--switch", "--yes"), 1800), end="")
     print(f"the switch with its comparison took {time.monotonic() - begun:.0f} s")
     everything = {"key": "AA==", "range_end": "AA==", "count_only": True}
     counts = [Store(ports).call("kv/range", everything, timeout=120)["count"] for ports in (etcd.clients, synod.orders)]

@@ -1,4 +1,4 @@
-"""What the trials of `synod take-over` share: both clusters, the command, and writers that remember their acknowledgements."""
+"""What the trials of `synod migrate` share: both clusters, the command, and writers that remember their acknowledgements."""
 
 import argparse
 import itertools
@@ -87,9 +87,9 @@ class New(Synod):
         self.run_once([self.arguments.synod, *words, *(f"--endpoint=127.0.0.1:{port}" for port in self.pages)])
 
 
-def take_over(arguments: argparse.Namespace, old: list[int], pages: list[int], name: str, *more: str) -> subprocess.Popen[str]:
+def migrate(arguments: argparse.Namespace, old: list[int], pages: list[int], name: str, *more: str) -> subprocess.Popen[str]:
     """Starts the command."""
-    words = [arguments.synod, "take-over", ",".join(Store(old).urls()), "--keyspace", name, *more]
+    words = [arguments.synod, "migrate", ",".join(Store(old).urls()), "--keyspace", name, *more]
     words += [f"--endpoint=127.0.0.1:{port}" for port in pages]
     return subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 

@@ -1,4 +1,4 @@
-"""Faults at each step of a switch, under writers that have both addresses. Afterwards the same line must finish, or --give-up restore."""
+"""Faults at each step of a switch, under writers that have both addresses. Afterwards the same line must finish, or --abort restore."""
 
 import argparse
 import base64
@@ -14,7 +14,7 @@ from contextlib import ExitStack, suppress
 
 from rig.cluster import free_port, require
 from rig.processes import running
-from take_over_stage import CheckedWriter, New, Old, Store, take_over, wait_for
+from migrate_stage import CheckedWriter, New, Old, Store, migrate, wait_for
 
 # Each case has a keyspace, which the header `Host` names.
 DOMAIN = "synod.example"
@@ -22,7 +22,7 @@ DOMAIN = "synod.example"
 # The switch stands before the request of this name; at "opened", before the answer to its last one.
 MOMENTS = ["fence", "leases", "open", "opened"]
 FAULTS = ["kill", "hang-up", "sleep", "old leader", "new leader", "line to etcd", "line to Synod"]
-ENDINGS = ["--switch", "--give-up"]
+ENDINGS = ["--switch", "--abort"]
 
 # Seconds for which a line is cut: longer than a switch waits.
 CUT = 7
@@ -109,7 +109,7 @@ class Stage:
         self.to_etcd, self.to_synod = Line(old.clients, self.trap), Line(new.pages, self.trap)
 
     def command(self, name: str, *more: str) -> subprocess.Popen[str]:
-        return take_over(self.arguments, self.to_etcd.ports, self.to_synod.ports, name, *more)
+        return migrate(self.arguments, self.to_etcd.ports, self.to_synod.ports, name, *more)
 
     def strike(self, fault: str, name: str, command: subprocess.Popen[str], later: ExitStack) -> None:
         """`later` gets what mends the fault."""
@@ -125,7 +125,7 @@ class Stage:
         elif fault == "sleep":
             # Meanwhile another command follows, and lets the old etcd write. The sleeper's request arrives after that.
             command.send_signal(signal.SIGSTOP)
-            with running(take_over(self.arguments, self.old.clients, self.new.pages, name)) as rival:
+            with running(migrate(self.arguments, self.old.clients, self.new.pages, name)) as rival:
                 wait_for("a store takes writes", lambda: rival.poll() is not None or self.is_unfenced(name))
             command.send_signal(signal.SIGCONT)
         else:
@@ -155,8 +155,8 @@ class Stage:
             with running(self.command(name, ending, "--yes")) as again:
                 text, _ = again.communicate(timeout=120)
             is_open = "is open" in text
-            require(again.returncode == int(is_open and ending == "--give-up"), f"{ending} has ended with {again.returncode}:\n{text}")
-            require(is_open or (ending == "--give-up" and command.returncode != 0), f"the keyspace is not open:\n{text}")
+            require(again.returncode == int(is_open and ending == "--abort"), f"{ending} has ended with {again.returncode}:\n{text}")
+            require(is_open or (ending == "--abort" and command.returncode != 0), f"the keyspace is not open:\n{text}")
             second.goes_on()
         serving, other = (new, old) if is_open else (old, new)
         require(not any(other.put("late", member) for member in range(3)), "both stores take writes")
