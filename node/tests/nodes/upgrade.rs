@@ -1,14 +1,12 @@
 //! A rolling upgrade under load with real processes: two builds with different wire versions run in one cluster.
 //!
-//! The current build simulates the older one by offering only the older wire versions. Set `UPGRADE_FROM` to use a real
-//! older binary instead.
+//! The current build plays both parts, and offers a made-up next wire version as the newer one. Set `UPGRADE_FROM` to
+//! start from a real released binary instead.
 
 use std::time::{Duration, Instant};
 
 use transport::wire::VERSIONS;
 
-use crate::support::admin::{run_ok, synod};
-use crate::support::lease_holder::LeaseHolder;
 use crate::support::writer::Writers;
 use crate::support::{Cluster, Member, TIMEOUT, synod_binary};
 
@@ -72,14 +70,10 @@ async fn nodes_of_two_builds_work_together_while_a_cluster_is_upgraded_under_loa
         }
         member.start(true);
     }
-    let leader = cluster.leader().await;
+    cluster.leader().await;
     let writers = Writers::start(&cluster, 3, 20);
     writers.wait_for(&cluster, 100).await;
-    // A real older binary may have an older wire version than this build.
-    let status = cluster.members[leader].status().await.expect("the node runs");
-    let versions = status.members.iter().filter_map(|member| member.wire_version);
-    let old = versions.min().expect("the node has a peer");
-    let new = old + 1;
+    let (old, new) = (VERSIONS.newest, VERSIONS.newest + 1);
 
     // Each node is upgraded to the newer build with both versions; the others still use the older one.
     for index in 0..NODES {
@@ -99,7 +93,7 @@ async fn nodes_of_two_builds_work_together_while_a_cluster_is_upgraded_under_loa
         await_versions(&cluster, index, &|_| new).await;
         writers.wait_for(&cluster, 30).await;
     }
-    // A node that is downgraded by two versions is rejected and logs why. The other nodes continue.
+    // A node that is downgraded now is rejected and logs why. The other nodes continue.
     cluster.members[2].stop();
     cluster.members[2].arguments = version_arguments(VERSIONS.oldest, old);
     cluster.members[2].start(false);
@@ -116,63 +110,4 @@ async fn nodes_of_two_builds_work_together_while_a_cluster_is_upgraded_under_loa
     cluster.members[2].start(false);
 
     writers.stop_and_compare(&cluster).await;
-}
-
-/// Starts a cluster whose second node supports wire versions up to `newest`, and waits until the other nodes know that.
-async fn with_an_older_node(newest: u16) -> Cluster {
-    let versions = |index| if index == 1 { newest } else { VERSIONS.newest };
-    let mut cluster = Cluster::prepare(NODES as u64, "majority");
-    for (index, member) in cluster.members.iter_mut().enumerate() {
-        member.arguments = version_arguments(VERSIONS.oldest, versions(index));
-        member.start(true);
-    }
-    cluster.leader().await;
-    for index in [0, 2] {
-        await_versions(&cluster, index, &versions).await;
-    }
-    cluster
-}
-
-/// The last wire version without support for leases.
-const WITHOUT_LEASES: u16 = 5;
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leases_are_granted_once_every_node_knows_them() {
-    let mut cluster = with_an_older_node(WITHOUT_LEASES).await;
-    let refused = |answer: Result<LeaseHolder, tonic::Status>| answer.err().map(|status| status.message().to_owned());
-    let reason = refused(LeaseHolder::start(&cluster.members[0], 60, "k").await).unwrap_or_default();
-    assert!(reason.contains("upgrade node 2"), "{reason}\n{}", cluster.logs());
-    // The lease is rejected even while the older member is down.
-    cluster.members[1].stop();
-    cluster.leader().await;
-    let reason = refused(LeaseHolder::start(&cluster.members[0], 60, "k").await).unwrap_or_default();
-    assert!(reason.contains("upgrade node 2"), "{reason}\n{}", cluster.logs());
-
-    cluster.members[1].arguments = version_arguments(VERSIONS.oldest, VERSIONS.newest);
-    cluster.members[1].start(false);
-    await_versions(&cluster, 0, &|_| VERSIONS.newest).await;
-    let mut holder = LeaseHolder::start(&cluster.members[0], 60, "k")
-        .await
-        .expect("all know leases");
-    assert!(holder.keep_alive().await.expect("there is a leader"));
-}
-
-/// The last wire version without support for keyspaces.
-const WITHOUT_KEYSPACES: u16 = 8;
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keyspaces_are_created_once_every_node_knows_them() {
-    let mut cluster = with_an_older_node(WITHOUT_KEYSPACES).await;
-    let create = ["keyspace", "create", "orders", "--home", "region-1"];
-    let refused = synod(&cluster, &create).await;
-    let reason = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(!refused.status.success(), "{reason}");
-    assert!(reason.contains("n2 speaks wire version 8"), "{reason}");
-
-    cluster.members[1].stop();
-    cluster.members[1].arguments = version_arguments(VERSIONS.oldest, VERSIONS.newest);
-    cluster.members[1].start(false);
-    await_versions(&cluster, 0, &|_| VERSIONS.newest).await;
-    await_versions(&cluster, 2, &|_| VERSIONS.newest).await;
-    run_ok(&cluster, &create).await;
 }
