@@ -52,7 +52,7 @@ async fn a_keyspace_with_a_password_is_never_open() {
         write_password(&cluster, unusable);
         refused(&cluster, &create, "1 to 72 bytes").await;
     }
-    write_password(&cluster, "secret\n");
+    write_password(&cluster, "\u{feff}secret\r\n");
     run_ok(&cluster, &words(&format!("{create} --dry-run"))).await;
     assert!(!run_ok(&cluster, &words("keyspace list")).await.contains("orders"));
 
