@@ -6,7 +6,7 @@ import time
 from harness import CHART_MANUAL, NODES, UPGRADE, Harness, Step, wait_for
 from rig.repository import manual
 
-CERTIFICATES_MANUAL = "docs/reference/behaviour/certificates-in-kubernetes.md"
+CERTIFICATES_MANUAL = "docs/reference/behaviour/certificates.md"
 # The lifetime of the certificates that expire, in seconds. The nodes must load them within this time.
 SHORT_LIFETIME = 60
 # `synod certs` issues certificates for at least a day.
