@@ -25,13 +25,11 @@ pub struct LoadedCertificates {
     /// The number of revoked certificates, by the setting of their list. A CA without a list has 0.
     pub revoked: BTreeMap<String, usize>,
     /// Describes each file of the client port or the admin port that the node has rejected.
-    #[serde(default)]
     pub errors: Vec<String>,
-    /// The revoked serial numbers in hexadecimal, by the key ID of the CA that has signed their list. 0.6.0 does not
-    /// report them.
-    pub revoked_serials: Option<BTreeMap<String, BTreeSet<String>>>,
-    /// How far back the node knows all its clients, at most [`CLIENT_HISTORY_SECONDS`]. 0.6.0 does not report it.
-    pub client_history_seconds: Option<u64>,
+    /// The revoked serial numbers in hexadecimal, by the key ID of the CA that has signed their list.
+    pub revoked_serials: BTreeMap<String, BTreeSet<String>>,
+    /// How far back the node knows all its clients, at most [`CLIENT_HISTORY_SECONDS`].
+    pub client_history_seconds: u64,
 }
 
 /// One use of a certificate.
@@ -49,8 +47,8 @@ pub struct LoadedCertificate {
     pub key_id: String,
     /// The key ID of the CA in `certificates.ca_file` that has issued it, directly or through intermediate CAs.
     pub issuer_key_id: Option<String>,
-    /// The first second of its validity, as a Unix timestamp. 0.6.0 does not report it.
-    pub not_before: Option<i64>,
+    /// The first second of its validity, as a Unix timestamp.
+    pub not_before: i64,
     /// The last second of its validity, as a Unix timestamp.
     pub not_after: i64,
 }
@@ -70,25 +68,6 @@ pub struct RecentClient {
     pub address: SocketAddr,
     /// The milliseconds since it was last seen, or `None` while a connection is open.
     pub idle_ms: Option<u64>,
-}
-
-impl LoadedCertificates {
-    /// Returns the length of the longest list that can only be from the CAs with these key IDs, because its port or
-    /// keyspace trusts no other. A node of 0.6.0 tells no more than that.
-    #[must_use]
-    pub fn count_revocations(&self, keys: &BTreeSet<String>) -> usize {
-        let cas = Vec::from_iter(self.certificates.iter().filter(|one| one.is_trusted_ca()));
-        let has_no_other = |setting: String| {
-            let mut others = cas.iter().filter(|one| !keys.contains(&one.key_id));
-            others.all(|one| one.setting() != setting)
-        };
-        let own = cas
-            .iter()
-            .filter(|ca| keys.contains(&ca.key_id) && has_no_other(ca.setting()));
-        own.filter_map(|ca| self.revoked.get(&ca.list_setting()?).copied())
-            .max()
-            .unwrap_or(0)
-    }
 }
 
 impl LoadedCertificate {

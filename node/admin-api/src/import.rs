@@ -52,14 +52,11 @@ pub struct ImportInfo {
     /// The addresses of the clients that have sent requests to this node in the last minute. Recorded only during a
     /// migration.
     pub callers: Vec<IpAddr>,
-    /// The disk space of the members, and the quota. Older builds omit this field.
-    #[serde(default)]
+    /// The disk space of the members, and the quota.
     pub capacity: LogCapacity,
-    /// The store's revision on this node. Older builds omit this field.
-    #[serde(default)]
-    pub revision: Option<i64>,
-    /// The number of leases, if a restore is complete. Older builds omit this field.
-    #[serde(default)]
+    /// The store's revision on this node.
+    pub revision: i64,
+    /// The number of leases, if a restore is complete.
     pub leases: Option<u64>,
 }
 

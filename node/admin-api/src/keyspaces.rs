@@ -78,7 +78,7 @@ pub enum KeyspaceRequest {
         /// The new home region.
         home: String,
     },
-    /// A dry run of [`KeyspaceRequest::Move`]. As a request of its own, it is rejected by nodes that lack it.
+    /// A dry run of [`KeyspaceRequest::Move`].
     CheckMove {
         /// The name of the keyspace.
         name: String,
@@ -150,7 +150,7 @@ pub enum KeyspaceRequest {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         accept: Vec<DeletionRisk>,
     },
-    /// A dry run of [`KeyspaceRequest::Delete`]. As a request of its own, it is rejected by nodes that lack it.
+    /// A dry run of [`KeyspaceRequest::Delete`].
     CheckDelete {
         /// The name of the keyspace.
         name: String,

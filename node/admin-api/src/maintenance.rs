@@ -36,7 +36,7 @@ pub struct PermitStatus {
     pub seconds_left: u64,
     /// How the permit was obtained, and so whether it can still be withdrawn.
     pub kind: PermitKind,
-    /// As [`StopPreview::stops`]. Only the response to a request has this field, and older builds omit it.
+    /// As [`StopPreview::stops`]. Only the response to a request has this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stops: Option<Vec<String>>,
 }

@@ -45,8 +45,7 @@ pub struct RecoverResponse {
     pub full_disks: Vec<String>,
     /// The risks that must be accepted.
     pub risks: Vec<RecoveryRisk>,
-    /// The risks that remain in the keyspaces in which only survivors vote afterwards. Nodes of 0.6 send none.
-    #[serde(default)]
+    /// The risks that remain in the keyspaces in which only survivors vote afterwards.
     pub warnings: Vec<WarningReport>,
     /// All keyspaces, starting with `default`.
     pub keyspaces: Vec<RecoveredKeyspace>,
@@ -85,7 +84,7 @@ pub struct RecoveredKeyspace {
 pub struct RejoinRequest {
     /// The regions, names or numbers of the nodes.
     pub nodes: Vec<String>,
-    /// Whether the present quorum systems stay. Release 0.5 rejects this field.
+    /// Whether the present quorum systems stay.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_quorums: bool,
 }

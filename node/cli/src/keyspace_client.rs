@@ -167,26 +167,17 @@ impl KeyspaceRemoval {
 
     fn delete(&mut self, accept: &[DeletionRisk]) -> Result<Option<String>> {
         let (name, id, accept) = (self.name.clone(), self.id, accept.to_vec());
-        self.send(KeyspaceRequest::Delete { name, id, accept })
+        self.send(&KeyspaceRequest::Delete { name, id, accept })
     }
 
     fn purge(&mut self) -> Result<Option<String>> {
         let (name, id) = (self.name.clone(), self.id);
-        self.send(KeyspaceRequest::Purge { name, id })
+        self.send(&KeyspaceRequest::Purge { name, id })
     }
 
-    /// Repeats the request without the ID if a node does not support that, unless an attempt may have taken effect.
-    fn send(&mut self, request: KeyspaceRequest) -> Result<Option<String>> {
-        let call = |request: &KeyspaceRequest| calls::change_keyspace(request, RetryPolicy::EachEndpoint);
-        let response = match self.client.send(&call(&request)) {
-            Err(error)
-                if self.id.is_some() && error.has(FailureKind::Unsupported) && !error.has(FailureKind::Unknown) =>
-            {
-                self.client.send(&call(&request.with_required_id(None)))
-            }
-            response => response,
-        };
-        Ok(remark(&response?))
+    fn send(&mut self, request: &KeyspaceRequest) -> Result<Option<String>> {
+        let call = calls::change_keyspace(request, RetryPolicy::EachEndpoint);
+        Ok(remark(&self.client.send(&call)?))
     }
 }
 

@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use admin_api::log_level::{LogLevel, LogLevelRequest, PATH};
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow};
 use clap::Args;
-use client::survey::admin::{AdminCredentials, request, split_keyspace};
+use client::survey::admin::{AdminCredentials, RequestError, request, split_keyspace};
 use client::survey::cluster_status::Endpoints;
 use serde_json::json;
 use settings::parse_log_level;
@@ -51,8 +51,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         let response = request(method, node, PATH, &body, credentials, nodes.timeout);
         match response.map_err(|error| anyhow!("{error}"))? {
             (200, text) => serde_json::from_str(&text).with_context(|| node.to_owned()),
-            (404, _) => bail!("{node} runs an older version that can change its log level only with a restart"),
-            (_, text) => bail!("{node}: {}", text.trim()),
+            (code, text) => Err(RequestError::from_status(node, code, text).into()),
         }
     };
     let (mut results, mut code) = (Vec::new(), ExitCode::SUCCESS);

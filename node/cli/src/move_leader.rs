@@ -94,8 +94,7 @@ impl Arguments {
             Ok(moved) => return Ok(moved),
             Err(error) => error,
         };
-        let is_denied = error.has(FailureKind::Denied) || error.has(FailureKind::Unsupported);
-        if is_denied
+        if error.has(FailureKind::Denied)
             && !error.has(FailureKind::Unknown)
             && let Ok(leader) = find_leader(&self.endpoints.addresses, self.timeout).await
             && !self

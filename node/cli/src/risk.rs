@@ -45,8 +45,6 @@ impl RiskKind {
 }
 
 /// A change was rejected because it adds risks that the administrator has not accepted.
-///
-/// The Kubernetes operator of version 0.2.0 looks for "To accept it:" in the message, so that phrase must not change.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "rejected because of the risks shown above{}. To accept it: --accept-risk {}",

@@ -23,7 +23,7 @@ pub const SETTINGS_FILE: &str = "synod.toml";
 pub const TOKEN_FILE: &str = "admin.token";
 
 /// The default lifetime of a CA.
-pub const CA_DAYS: u32 = 3650;
+pub(crate) const CA_DAYS: u32 = 3650;
 /// The default lifetime of a node's certificate.
 pub const NODE_DAYS: u32 = 730;
 

@@ -127,12 +127,6 @@ pub fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Returns the start of the validity of a certificate from this crate, given its end and its lifetime.
-#[must_use]
-pub fn start_of_validity(not_after: i64, days: u32) -> i64 {
-    not_after.saturating_sub((DAY * days + CLOCK_SKEW_ALLOWANCE).as_secs().cast_signed())
-}
-
 pub(crate) fn format_name(name: &X509Name<'_>) -> String {
     let common = name.iter_common_name().next().and_then(|common| common.as_str().ok());
     common.map_or_else(|| name.to_string(), str::to_owned)

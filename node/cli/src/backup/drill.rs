@@ -211,11 +211,9 @@ impl DrillArgs {
         body: &str,
         timeout: Duration,
     ) -> Result<String, RequestError> {
-        let endpoint = node.to_owned();
         match request(method, node, path, body, &self.admin.credentials, timeout)? {
             (200, body) => Ok(body),
-            (404, body) if body.is_empty() => Err(RequestError::Unsupported { endpoint }),
-            (code, body) => Err(RequestError::Status { endpoint, code, body }),
+            (code, body) => Err(RequestError::from_status(node, code, body)),
         }
     }
 }

@@ -100,7 +100,7 @@ impl RestorePlacement {
             ),
             Some(import) if is_other(import) => Err(not_empty(name)),
             Some(import) if import.open => Ok(DestinationState::Restored {
-                is_written: info.revision.unwrap_or(present.revision) > import.revision
+                is_written: info.revision > import.revision
                     && !steps.is_some_and(|steps| is_unwritten_restore(&info, steps)),
             }),
             None if present.revision > 1 => Err(not_empty(name)),

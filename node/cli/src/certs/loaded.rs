@@ -21,8 +21,6 @@ use crate::init::membership::{DirectoryEndpoints, belongs_to, is_current, survey
 pub(super) enum QueryError {
     #[error("it does not respond")]
     NoResponse,
-    #[error("it runs a release that cannot tell: upgrade it")]
-    Unsupported,
     #[error("its response is invalid: {0}")]
     InvalidResponse(serde_json::Error),
     #[error(transparent)]
@@ -34,8 +32,8 @@ pub(super) struct NodeReport {
     pub(super) name: String,
     /// What it has loaded, or why that is unknown.
     pub(super) loaded: Result<LoadedCertificates, QueryError>,
-    /// Its admin port and its uptime in seconds, if it has responded.
-    pub(super) contact: Option<(String, u64)>,
+    /// Its admin port, if it has responded.
+    pub(super) endpoint: Option<String>,
 }
 
 /// The responses of all members.
@@ -92,7 +90,7 @@ impl ClusterReport {
             report.nodes.entry(node).or_insert_with(|| NodeReport {
                 name: format!("n{node}"),
                 loaded: Err(QueryError::NoResponse),
-                contact: None,
+                endpoint: None,
             });
         }
         Ok(report)
@@ -118,13 +116,13 @@ impl ClusterReport {
         let nodes = live.newest().members().iter().map(|member| {
             let is_member = |status: &NodeStatus| status.node == member.node && !live.is_earlier_incarnation(status);
             let found = live.nodes.iter().find(|(_, status)| is_member(status));
-            let contact = found.map(|(endpoint, status)| (endpoint.clone(), status.uptime_seconds));
-            let loaded = match found {
-                Some((endpoint, _)) => fetch_json(endpoint, PATH, timeout),
+            let endpoint = found.map(|(endpoint, _)| endpoint.clone());
+            let loaded = match &endpoint {
+                Some(endpoint) => fetch_json(endpoint, PATH, timeout),
                 None => Err(QueryError::NoResponse),
             };
             let name = member.name.clone();
-            (member.node, NodeReport { name, loaded, contact })
+            (member.node, NodeReport { name, loaded, endpoint })
         });
         let newest = live.most_current().node;
         let endpoint = live.nodes.iter().find(|(_, status)| status.node == newest);
@@ -143,9 +141,6 @@ impl ClusterReport {
 }
 
 fn fetch_json<T: DeserializeOwned>(endpoint: &str, path: &str, timeout: Duration) -> Result<T, QueryError> {
-    match get(endpoint, path, timeout) {
-        Ok(text) => serde_json::from_str(&text).map_err(QueryError::InvalidResponse),
-        Err(RequestError::Status { code: 404, .. }) => Err(QueryError::Unsupported),
-        Err(error) => Err(QueryError::Request(error)),
-    }
+    let text = get(endpoint, path, timeout).map_err(QueryError::Request)?;
+    serde_json::from_str(&text).map_err(QueryError::InvalidResponse)
 }

@@ -64,7 +64,7 @@ impl ClientSurvey<'_> {
         let (mut sightings, mut obstacles, mut has_gap) = (Vec::new(), Vec::new(), false);
         let begun = Instant::now();
         for (node, one) in &self.report.nodes {
-            let (Ok(loaded), Some((endpoint, uptime))) = (&one.loaded, &one.contact) else {
+            let (Ok(loaded), Some(endpoint)) = (&one.loaded, &one.endpoint) else {
                 continue;
             };
             let (name, count) = (&one.name, self.keys.count_old_clients(loaded));
@@ -89,7 +89,7 @@ impl ClientSurvey<'_> {
                 Err(_) => {}
             }
 
-            let history = loaded.client_history_seconds.unwrap_or(*uptime);
+            let history = loaded.client_history_seconds;
             if accepts_old && history < CLIENT_HISTORY_SECONDS && !is_skipped(*node, name) {
                 has_gap = true;
                 obstacles.push(format!(
@@ -112,7 +112,6 @@ impl ClientSurvey<'_> {
 
     fn fetch_clients(&self, endpoint: &str) -> Result<Vec<RecentClient>> {
         let (code, body) = request("GET", endpoint, CLIENTS_PATH, "", &self.credentials, self.timeout)?;
-        ensure!(code != 404, "it runs an older release");
         ensure!(!matches!(code, 401 | 403), "it needs a valid --token-file");
         ensure!(code == 200, "it responds with HTTP status {code}");
         serde_json::from_str(&body).context("its response is invalid")

@@ -1,6 +1,6 @@
 //! `synod certs status`: shows what each node has loaded, and how that differs from the directory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use admin_api::certificates::{LoadedCertificate, LoadedCertificates};
@@ -108,35 +108,8 @@ fn find_missing_revocations(loaded: &LoadedCertificates, report: &ClusterReport)
 
     let cas = loaded.certificates.iter();
     let cas = cas.filter(|one| one.is_trusted_ca() && one.kind != CertificateKind::Ca);
-    let describe = match loaded.revoked_serials {
-        Some(_) => describe_missing_serials,
-        None => describe_unapplied_list,
-    };
-    cas.filter_map(|ca| describe(ca, loaded, report)).collect()
-}
-
-/// Compares the list beside a client CA with all lists of that CA, because a node of 0.6.0 applies no other one.
-fn describe_unapplied_list(
-    ca: &LoadedCertificate,
-    loaded: &LoadedCertificates,
-    report: &ClusterReport,
-) -> Option<String> {
-    let (list, keys) = (ca.list_setting()?, BTreeSet::from([ca.key_id.clone()]));
-    let own = *loaded.revoked.get(&list)?;
-    let count = |other: &LoadedCertificates| match &other.revoked_serials {
-        Some(by_ca) => by_ca.get(&ca.key_id).map_or(0, BTreeSet::len),
-        None => other.count_revocations(&keys),
-    };
-    let most = report.nodes.values().flat_map(|one| &one.loaded).map(count).max()?;
-    (own < most).then(|| {
-        format!(
-            "{} admits {} revoked certificate(s), because this release applies a list only where it is installed: \
-             install the revocation list of {:?} as {list}",
-            ca.setting(),
-            most - own,
-            ca.name
-        )
-    })
+    cas.filter_map(|ca| describe_missing_serials(ca, loaded, report))
+        .collect()
 }
 
 /// Compares the revocations of a client CA, whose list another member may have under the name of another keyspace.
@@ -146,9 +119,9 @@ fn describe_missing_serials(
     report: &ClusterReport,
 ) -> Option<String> {
     // During a rotation, either key may have signed a revocation.
-    let own = BTreeSet::from_iter(loaded.revoked_serials.as_ref()?.values().flatten());
+    let own = BTreeSet::from_iter(loaded.revoked_serials.values().flatten());
     let members = report.nodes.values().flat_map(|one| &one.loaded);
-    let lists = members.filter_map(|other| other.revoked_serials.as_ref()?.get(&ca.key_id));
+    let lists = members.filter_map(|other| other.revoked_serials.get(&ca.key_id));
     let missing = BTreeSet::from_iter(lists.flatten()).difference(&own).count();
     (missing > 0).then(|| {
         format!(
@@ -252,80 +225,14 @@ fn find_uninstalled_list(
     };
 
     let revoked = directory.revoked_serials()?;
-    let cas = directory.known_cas();
-    let has_own_list =
-        |by_ca: &&BTreeMap<String, BTreeSet<String>>| cas.iter().any(|ca| by_ca.contains_key(&ca.key_id()));
-    let is_installed = match loaded.revoked_serials.as_ref().filter(has_own_list) {
-        Some(by_ca) => revoked
+    let (cas, by_ca) = (directory.known_cas(), &loaded.revoked_serials);
+    let is_installed = if cas.iter().any(|ca| by_ca.contains_key(&ca.key_id())) {
+        revoked
             .iter()
-            .all(|serial| by_ca.values().any(|serials| serials.contains(serial))),
+            .all(|serial| by_ca.values().any(|serials| serials.contains(serial)))
+    } else {
         // A node tells only the length of a list that a retired CA has signed.
-        None => loaded.revoked.get(&list).copied().unwrap_or(0) >= revoked.len(),
+        loaded.revoked.get(&list).copied().unwrap_or(0) >= revoked.len()
     };
     Ok((!is_installed).then(|| format!("{list} lacks revocations of the directory: copy crl.pem to the node")))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::loaded::NodeReport;
-    use super::*;
-
-    /// Returns the response of a node of 0.6.0. Each keyspace has its name, the key of its CA, and its list's length.
-    fn old_node(keyspaces: &[(&str, &str, usize)]) -> LoadedCertificates {
-        let mut loaded = LoadedCertificates::default();
-        for (name, key, count) in keyspaces {
-            loaded.certificates.push(LoadedCertificate {
-                kind: CertificateKind::KeyspaceCa,
-                keyspace: Some((*name).to_owned()),
-                name: (*key).to_owned(),
-                fingerprint: (*key).to_owned(),
-                key_id: (*key).to_owned(),
-                issuer_key_id: None,
-                not_before: None,
-                not_after: 0,
-            });
-            loaded
-                .revoked
-                .insert(format!("client_tls.keyspace_ca_dir/{name}.crl"), *count);
-        }
-        loaded
-    }
-
-    /// Returns the findings about the first of these members.
-    fn find(members: &[LoadedCertificates]) -> Vec<String> {
-        let nodes = (1..).zip(members).map(|(node, loaded)| {
-            let (name, loaded) = (format!("n{node}"), Ok(loaded.clone()));
-            (
-                NodeId(node),
-                NodeReport {
-                    name,
-                    loaded,
-                    contact: None,
-                },
-            )
-        });
-        let report = ClusterReport {
-            nodes: nodes.collect(),
-            failures: Vec::new(),
-            leaving: Ok(BTreeMap::new()),
-        };
-        find_missing_revocations(&members[0], &report)
-    }
-
-    #[test]
-    fn an_older_node_needs_the_list_under_the_name_of_a_restored_copy() {
-        let mut upgraded = old_node(&[("orders", "a", 1)]);
-        upgraded.revoked_serials = Some([("a".to_owned(), ["01".to_owned()].into())].into());
-        for members in [
-            vec![old_node(&[("orders", "a", 1), ("copy", "a", 0)])],
-            vec![old_node(&[("copy", "a", 0)]), upgraded.clone()],
-        ] {
-            let found = find(&members);
-            let is_expected = |text: &str| text.contains("copy.pem admits 1 revoked") && text.ends_with("copy.crl");
-            assert!(matches!(&found[..], [only] if is_expected(only)), "{found:?}");
-        }
-
-        let complete = old_node(&[("orders", "a", 1), ("copy", "a", 1), ("billing", "b", 0)]);
-        assert_eq!(find(&[complete, upgraded]), [""; 0]);
-    }
 }

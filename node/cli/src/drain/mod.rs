@@ -4,8 +4,8 @@
 //! as the `preStop` hook of a pod. It then takes the address, the admin token and a client certificate from the node's
 //! settings.
 
-mod legacy;
 mod permit;
+mod quorum_check;
 mod shutdown;
 mod supervisor;
 

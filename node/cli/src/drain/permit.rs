@@ -12,7 +12,7 @@ use status::NodeStatus;
 use storage::machine::PermitKind;
 
 use super::shutdown::ShutdownDetector;
-use super::{RESPONSE_GRACE_PERIOD, legacy};
+use super::{RESPONSE_GRACE_PERIOD, quorum_check};
 use crate::maintenance::outage_warning;
 
 /// The duration of the requested permit. It covers the drain, the stop, a reboot or a new pod, and catching up.
@@ -89,7 +89,10 @@ impl DrainingNode<'_> {
     /// Keeps the node running if a quorum needs it, although no permit can be requested, for example with a wrong token.
     /// Otherwise returns the request's `error`.
     fn wait_if_needed(&self, kind: PermitKind, error: anyhow::Error) -> Result<PermitDecision> {
-        match self.status("").and_then(|status| legacy::decide(self, status, kind)) {
+        match self
+            .status("")
+            .and_then(|status| quorum_check::decide(self, status, kind))
+        {
             Ok(PermitDecision::Wait(reason)) => Ok(PermitDecision::Wait(format!(
                 "{reason}; the request has failed: {error:#}"
             ))),
@@ -119,7 +122,6 @@ impl DrainingNode<'_> {
         let path = format!("{PATH}/{}", self.status("")?.node);
         match request("GET", self.endpoint, &path, "", self.credentials, RESPONSE_TIMEOUT)? {
             (200, body) => Ok(serde_json::from_str::<StopPreview>(&body)?.stops),
-            (404 | 405, _) => Err(anyhow!("it runs an older version")),
             (code, body) => Err(anyhow!("{}: HTTP status {code}: {}", self.endpoint, body.trim())),
         }
     }
@@ -152,15 +154,13 @@ impl DrainingNode<'_> {
             // A node that is not a member needs no permit.
             (200, _) | (404, Some(_)) => Ok(PermitDecision::Granted),
             (409, Some(reason)) => Ok(PermitDecision::Wait(reason.to_owned())),
-            // This node or another member runs a version without permits.
-            (404 | 501, _) => legacy::decide(self, status, kind),
             _ => Err(anyhow!("{}: HTTP status {code}: {}", self.endpoint, body.trim())),
         }
     }
 
     /// Returns the duration to request, chosen so that a renewal never shortens the permit.
     fn permit_duration(&self, status: &NodeStatus) -> Duration {
-        let fetch = self.fetch(PATH).ok().flatten().unwrap_or_default();
+        let fetch = self.fetch(PATH).unwrap_or_default();
         let mut fetch: Value = serde_json::from_str(&fetch).unwrap_or_default();
         let permits = fetch.get_mut("leaves").map(Value::take).unwrap_or_default();
         let permits: Vec<PermitStatus> = serde_json::from_value(permits).unwrap_or_default();
@@ -173,23 +173,22 @@ impl DrainingNode<'_> {
         PERMIT_DURATION.max(self.granted_until.get().saturating_duration_since(now))
     }
 
-    /// Fetches `path` from the node's admin port. Returns `None` on status 404.
-    pub(super) fn fetch(&self, path: &str) -> Result<Option<String>> {
+    /// Fetches `path` from the node's admin port.
+    pub(super) fn fetch(&self, path: &str) -> Result<String> {
         // These routes need no token, so they work even if its file is unreadable.
         let anonymous = AdminCredentials {
             token_file: None,
             ..self.credentials.clone()
         };
         match request("GET", self.endpoint, path, "", &anonymous, RESPONSE_GRACE_PERIOD)? {
-            (200, body) => Ok(Some(body)),
-            (404, _) => Ok(None),
+            (200, body) => Ok(body),
             (code, body) => Err(anyhow!("{}: HTTP status {code}: {}", self.endpoint, body.trim())),
         }
     }
 
     /// Returns the node's status in one keyspace. `log` is the URL prefix of that keyspace.
     pub(super) fn status(&self, log: &str) -> Result<NodeStatus> {
-        let fetch = self.fetch(&format!("{log}/v1/status"))?.unwrap_or_default();
+        let fetch = self.fetch(&format!("{log}/v1/status"))?;
         serde_json::from_str(&fetch).with_context(|| format!("{}: invalid status response", self.endpoint))
     }
 }

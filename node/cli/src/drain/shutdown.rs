@@ -46,39 +46,16 @@ impl fmt::Display for ShutdownCause {
     }
 }
 
-/// An error while announcing a stop intent.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum AnnounceError {
-    #[error(transparent)]
-    Unreachable(RequestError),
-    #[error("the running node is too old for --force; to end its wait for a maintenance permit, send it SIGTERM")]
-    Unsupported,
-    #[error("HTTP status {code}: {body}")]
-    Refused { code: u16, body: String },
-}
-
 /// Sets the stop intent of the draining node.
-pub(super) fn announce(node: &DrainingNode<'_>, intent: StopIntent) -> Result<(), AnnounceError> {
-    let json = serde_json::json!(intent).to_string();
-    match post(
-        node.endpoint,
-        INTENT_PATH,
-        &json,
-        node.credentials,
-        RESPONSE_GRACE_PERIOD,
-    )
-    .map_err(AnnounceError::Unreachable)?
-    {
+pub(super) fn announce(node: &DrainingNode<'_>, intent: StopIntent) -> Result<(), RequestError> {
+    let (endpoint, json) = (node.endpoint, serde_json::json!(intent).to_string());
+    match post(endpoint, INTENT_PATH, &json, node.credentials, RESPONSE_GRACE_PERIOD)? {
         (200, _) => Ok(()),
-        (404, _) => Err(AnnounceError::Unsupported),
-        (code, body) => Err(AnnounceError::Refused {
-            code,
-            body: body.trim().to_owned(),
-        }),
+        (code, body) => Err(RequestError::from_status(endpoint, code, body)),
     }
 }
 
-/// Returns a node's stop intent, or `None` if the node does not respond or is too old to have one.
+/// Returns a node's stop intent, or `None` if the node does not respond.
 fn fetch_intent(endpoint: &str) -> Option<StopIntent> {
     serde_json::from_str(&get(endpoint, INTENT_PATH, PEER_TIMEOUT).ok()?).ok()
 }

@@ -14,8 +14,8 @@ use client::connection::ConnectError;
 use client::survey::admin::{RequestError, get, get_unverified};
 use client::survey::cluster_status::Endpoints;
 use control::verdict::CertificateKind;
-use layout::inspect::{CertificateSummary, start_of_validity};
-use layout::{CA_DAYS, ClusterDirectory, NODE_DAYS, RotationStep};
+use layout::inspect::CertificateSummary;
+use layout::{ClusterDirectory, RotationStep};
 use quorum::NodeId;
 use status::NodeStatus;
 
@@ -118,8 +118,7 @@ fn is_from_init(directory: &ClusterDirectory) -> bool {
 /// What a node has told.
 struct Response {
     status: NodeStatus,
-    /// `None` for a release without that route.
-    loaded: Option<LoadedCertificates>,
+    loaded: LoadedCertificates,
     /// Why the node's certificate could not be verified.
     tls_error: Option<RequestError>,
 }
@@ -178,8 +177,7 @@ fn compare(options: &MembershipOptions, directory: &ClusterDirectory) -> Result<
 
     let mut seen = BTreeSet::new();
     let distinct = responses.iter().flatten().filter(|one| seen.insert(one.status.node));
-    let members = distinct.filter_map(|one| Some((one.status.node, one.status.name.as_str(), one.loaded.as_ref()?)));
-    let members = Vec::from_iter(members);
+    let members = Vec::from_iter(distinct.map(|one| (one.status.node, one.status.name.as_str(), &one.loaded)));
     check_members(directory, members.iter().copied(), "--offline")?;
 
     let mut protections = BTreeMap::new();
@@ -234,14 +232,9 @@ fn find_gap(responses: Vec<Result<Response, QueryError>>) -> Option<ComparisonGa
     (!names.is_empty()).then_some(ComparisonGap::MissingMembers(names))
 }
 
-/// Returns a node's status, and its certificates unless its release lacks that route.
-fn fetch_pages(get: impl Fn(&str) -> Result<String, RequestError>) -> Result<(String, Option<String>), RequestError> {
-    let status = get("/v1/status")?;
-    match get(PATH) {
-        Ok(loaded) => Ok((status, Some(loaded))),
-        Err(RequestError::Status { code: 404, .. }) => Ok((status, None)),
-        Err(error) => Err(error),
-    }
+/// Returns a node's status and its certificates.
+fn fetch_pages(get: impl Fn(&str) -> Result<String, RequestError>) -> Result<(String, String), RequestError> {
+    Ok((get("/v1/status")?, get(PATH)?))
 }
 
 /// Asks a node. After a rotation, an outdated directory cannot verify any node, and after the expiry no directory can.
@@ -275,8 +268,7 @@ fn ask(endpoint: &str, nodes: &Endpoints, directory: &ClusterDirectory) -> Resul
     let status = status.ok_or_else(|| QueryError::OtherCluster {
         endpoint: endpoint.to_owned(),
     })?;
-    let loaded = loaded.map(|text| serde_json::from_str(&text)).transpose();
-    let loaded = loaded.map_err(|cause| QueryError::InvalidResponse {
+    let loaded = serde_json::from_str(&loaded).map_err(|cause| QueryError::InvalidResponse {
         endpoint: endpoint.to_owned(),
         cause,
     })?;
@@ -306,7 +298,7 @@ fn find_newer_rotation(
     }
     // A second CA may be as old as the directory's, if the cluster was created within the same second.
     let is_next = |one: &LoadedCertificate| {
-        let is_later = |ca: &CertificateSummary| issued_at(one) >= Some(ca.not_before);
+        let is_later = |ca: &CertificateSummary| one.not_before >= ca.not_before;
         cas.iter()
             .all(|ca| ca.name == one.name && ca.key_id() != one.key_id && is_later(ca))
     };
@@ -350,23 +342,12 @@ fn find_newer_revocations(
     cas: &[CertificateSummary],
     loaded: &LoadedCertificates,
 ) -> Result<Option<String>> {
-    let keys = BTreeSet::from_iter(cas.iter().map(CertificateSummary::key_id));
-    let (serials, count) = match &loaded.revoked_serials {
-        Some(by_ca) => (
-            keys.iter()
-                .filter_map(|key| by_ca.get(key))
-                .flatten()
-                .cloned()
-                .collect(),
-            0,
-        ),
-        None => (BTreeSet::new(), loaded.count_revocations(&keys)),
-    };
-    if serials.is_empty() && count == 0 {
+    let lists = cas.iter().filter_map(|ca| loaded.revoked_serials.get(&ca.key_id()));
+    let serials = BTreeSet::from_iter(lists.flatten().cloned());
+    if serials.is_empty() {
         return Ok(None);
     }
-    let own = directory.revoked_serials()?;
-    let missing = serials.difference(&own).count().max(count.saturating_sub(own.len()));
+    let missing = serials.difference(&directory.revoked_serials()?).count();
     Ok((missing > 0).then(|| {
         format!(
             "revokes {missing} client certificate(s) that crl.pem beside the CA lacks: its list can replace that file"
@@ -381,15 +362,6 @@ fn of_kind(loaded: &LoadedCertificates, kind: CertificateKind) -> impl Iterator<
 /// Returns whether a loaded certificate was issued after all of the directory's.
 fn is_newer(loaded: &LoadedCertificate, own: &[CertificateSummary]) -> bool {
     let precedes =
-        |one: &CertificateSummary| one.fingerprint() != loaded.fingerprint && Some(one.not_before) < issued_at(loaded);
+        |one: &CertificateSummary| one.fingerprint() != loaded.fingerprint && one.not_before < loaded.not_before;
     own.iter().all(precedes)
-}
-
-/// Returns the start of a certificate's validity. For a node of 0.6.0, which tells only the end, it assumes the default
-/// lifetime, unless that is impossible.
-fn issued_at(one: &LoadedCertificate) -> Option<i64> {
-    let days = if one.is_trusted_ca() { CA_DAYS } else { NODE_DAYS };
-    let assumed = start_of_validity(one.not_after, days);
-    let is_possible = assumed <= base::clock::unix_time().as_secs().cast_signed();
-    one.not_before.or(is_possible.then_some(assumed))
 }

@@ -155,7 +155,7 @@ pub(crate) struct KeyspaceSpec<'a> {
     pub(crate) dry_run: bool,
     /// Whether a new keyspace rejects clients until a backup or a live etcd has been copied into it.
     pub(crate) for_restore: bool,
-    /// Whether a dry run asks the nodes to validate the request. Nodes of version 0.2.0 do not support this.
+    /// Whether a dry run asks the nodes to validate the request, which needs a token.
     pub(crate) validate_on_nodes: bool,
     /// If set, the preview also shows the cost of local reads with these write options.
     pub(crate) everywhere: Option<&'a WriteOptions>,
@@ -254,7 +254,7 @@ impl<'a> KeyspaceSpec<'a> {
                 self.print("warning", &format!("WARNING: {}", describe_closed(name)));
             }
             let is_limited = created.quota_bytes > 0 || self.protection.is_some_and(Protection::limits_size);
-            if !self.for_restore && created.id.is_some() && created.unserved.is_none() && !is_limited {
+            if !self.for_restore && created.unserved.is_none() && !is_limited {
                 let advice = format!("synod keyspace limit {name} --size-limit SIZE");
                 self.print(
                     "info",

@@ -78,8 +78,7 @@ impl PlacementChoice {
         self.regions.as_deref().unwrap_or_default()
     }
 
-    /// Returns the placement for a request that creates a keyspace. The default placement is omitted, so that older
-    /// nodes accept the request.
+    /// Returns the placement for a request that creates a keyspace. The default placement is omitted.
     pub(crate) fn to_request(&self) -> Option<InitialPlacement> {
         let is_default = self.regions().is_empty() && matches!(self.backup, None | Some(PlacementBackup::Cluster));
         (!is_default).then(|| InitialPlacement {

@@ -67,7 +67,7 @@ fn changing_keyspaces(live: &ClusterStatus, nodes: &Endpoints) -> Result<Vec<Key
 
 fn may_have_former_members(keyspace: &KeyspaceStatus) -> bool {
     let may_be_retiring = match &keyspace.unretired_epochs[..] {
-        // No replica responds, or it runs an older release. Only the first epoch has no predecessor.
+        // No replica responds. Only the first epoch has no predecessor.
         [] => keyspace.epoch != 1,
         epochs => epochs.iter().any(|epoch| *epoch != keyspace.epoch),
     };

@@ -45,7 +45,7 @@ pub(super) fn add(add: &AddArgs) -> Result<()> {
         }
     } else {
         check_unused(live.newest(), add)?;
-        // Older versions have no list, and the cluster rejects a revoked number in any case.
+        // The list is only an aid, because the cluster rejects a revoked number in any case.
         let revoked = fetch_revoked(admin).unwrap_or_default().into_iter();
         let revoked = Vec::from_iter(
             revoked

@@ -15,7 +15,6 @@ use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use control::assessment::Risk;
 use control::export::{FileChange, Origin, check_settings_file};
 use control::join::find_removed_quorum;
-use control::member_names::check_names;
 use formats::text;
 use quorum::{ChangeObstacle, Configuration, Member, SystemSpec};
 
@@ -150,8 +149,6 @@ fn apply_text(apply: &ApplyArgs, name: &str, text: &str) -> Result<()> {
     if !apply.overwrite {
         check_origin(name, text, &requested, &live)?;
     }
-    // Nodes of 0.6.0 do not check the names themselves.
-    check_names(before.members(), after.members(), live.most_current().genesis.as_ref())?;
     if names_system && *after.spec() == SystemSpec::Majority && may_await_rejoin(nodes) {
         eprintln!(
             "warning: `synod recover --rejoin` replaces the majorities that the recovery has chosen. To keep \

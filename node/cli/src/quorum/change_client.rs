@@ -1,7 +1,7 @@
-//! Sends configuration changes to nodes, which may be older than this build.
+//! Sends configuration changes to nodes, to make or to assess them.
 
 use admin_api::reconfigure::{ChangeRequest, ChangeResponse};
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use client::admin::{AdminClient, AdminError, FailureKind, calls};
 use client::survey::admin::{AdminCredentials, split_keyspace};
 use control::assessment::AssessmentReport;
@@ -21,19 +21,16 @@ pub(super) fn default_endpoints(nodes: &Endpoints) -> Endpoints {
     }
 }
 
-/// Requests a change. A node that does not assess changes gets only the fields and risks that it knows.
-pub(super) fn send(node: &mut AdminClient, mut request: ChangeRequest) -> Result<ChangeResponse> {
-    let error = match node.send(&calls::reconfigure(&request)) {
+/// Requests a change.
+pub(super) fn send(node: &mut AdminClient, request: &ChangeRequest) -> Result<ChangeResponse> {
+    let error = match node.send(&calls::reconfigure(request)) {
         Ok(response) => return Ok(response),
         Err(error) => error,
     };
-    let (reason, again) = (error.reason(), error.is_transient());
-    if error.has(FailureKind::Unsupported) {
-        ensure!(request.strict, error);
-        request.strict = false;
-        request.accept.retain(|risk| risk.has_waiver());
-        send(node, request)
-    } else if error.has(FailureKind::Unknown) {
+    // A node that lacks a field of the request would reject every repetition.
+    let again = error.is_transient() && !error.has(FailureKind::Unsupported);
+    let reason = error.reason();
+    if error.has(FailureKind::Unknown) {
         Ok(ChangeResponse::Unknown { reason })
     } else if again || error.has(FailureKind::Rejected) {
         Ok(ChangeResponse::Refused { reason, again })

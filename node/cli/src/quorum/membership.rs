@@ -158,9 +158,7 @@ impl MembershipTracker {
         let is_retired = lists
             .best_report(shown)
             .and_then(|report| match report.unretired_epochs[..] {
-                // An older release reports no epochs, and only its leader reports a change in progress.
-                [] if matches!(report.blocker, Some(Blocker::ChangeInProgress { .. })) => Some(false),
-                [] => report.has_working_leader().then_some(true),
+                [] => None,
                 [only] => Some(only == shown.epoch),
                 _ => Some(false),
             });
@@ -270,7 +268,6 @@ impl KeyspaceLists {
         let published = views().find_map(|(_, view)| view.blocker.as_ref());
         let needed = match published {
             Some(Blocker::MembersNotReady { nodes } | Blocker::NoQuorum { unavailable: nodes }) => nodes.clone(),
-            // A leader of an older release publishes nothing.
             None | Some(Blocker::ChangeInProgress { .. }) => shown.awaited.clone(),
             Some(_) => Vec::new(),
         };
@@ -383,7 +380,6 @@ mod tests {
             (vec![view(Some(1), &[5, 6])], &None),
             (vec![view(None, &[4, 5])], &needed),
             (vec![view(None, &[5])], &released),
-            (vec![view(Some(1), &[])], &released),
             (vec![view(None, &[])], &needed),
             (vec![moved], &None),
             (vec![silent.clone()], &needed),

@@ -1,6 +1,6 @@
 //! The line of an exported file that records its origin.
 //!
-//! The line is a comment, because the CLI of 0.6.0 and the settings of a node reject unknown keys.
+//! The line is a comment, because the settings of a node reject unknown keys.
 
 use std::fs;
 use std::io::{self, Write};

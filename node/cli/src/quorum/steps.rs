@@ -263,7 +263,7 @@ impl Reconfiguration<'_> {
             dry_run: false,
         };
         let mut node = AdminClient::new(self.targets, self.credentials).at([endpoint]);
-        let response = change_client::send(&mut node, request)?;
+        let response = change_client::send(&mut node, &request)?;
         let epoch = configuration.epoch();
         match response {
             ChangeResponse::Chosen { epoch, slot, from_slot } => {

@@ -94,10 +94,7 @@ fn consequences(response: &RecoverResponse) -> Vec<String> {
         lines.push("WARNING: a survivor runs version 0.5, so the last writes may get the revisions of lost ones. Upgrade all survivors before the recovery, or restart the clients after it.");
     }
     let mut lines = Vec::from_iter(lines.into_iter().map(str::to_owned));
-    // Release 0.5 does not say which keyspaces resume.
-    let is_unrecovered = !response.changed && response.id.is_none();
-    let (resuming, stopped): (Vec<_>, Vec<_>) =
-        taking(RecoveryRisk::NoQuorum).partition(|keyspace| keyspace.resumes || is_unrecovered);
+    let (resuming, stopped): (Vec<_>, Vec<_>) = taking(RecoveryRisk::NoQuorum).partition(|keyspace| keyspace.resumes);
     if !stopped.is_empty() {
         lines.push(format!(
             "A keyspace without a replica must be deleted and restored, from a backup or from `synod recover \

@@ -145,12 +145,7 @@ impl RestorePolicy {
                     ByteSize(limit.get())
                 ),
             );
-            // A cluster with an older node cannot store the limit, but must be able to get the data back.
-            if let Err(error) = send(KeyspaceRequest::SizeLimit { name, bytes }, note) {
-                eprintln!(
-                    "warning: the size limit of {limit} bytes is not restored (`synod keyspace limit`): {error:#}"
-                );
-            }
+            send(KeyspaceRequest::SizeLimit { name, bytes }, note)?;
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Protects the placement and the revisions of a purged keyspace when its backup is restored under the same name.
 
 use anyhow::Result;
-use client::admin::{AdminClient, FailureKind, calls};
+use client::admin::{AdminClient, calls};
 use client::survey::cluster_status::Endpoints;
 use settings::keyspace::{DEFAULT, check_name};
 use storage::machine::KeyspaceTombstone;
@@ -12,11 +12,8 @@ pub(crate) fn fetch_tombstone(nodes: &Endpoints, name: &str) -> Result<KeyspaceT
         return Ok(KeyspaceTombstone::default());
     }
     check_name(name)?;
-    match AdminClient::anonymous(nodes).send(&calls::read_tombstone(name)) {
-        // A cluster with an older node has no tombstones.
-        Err(error) if error.has(FailureKind::Unsupported) => Ok(KeyspaceTombstone::default()),
-        found => Ok(found?.unwrap_or_default()),
-    }
+    let found = AdminClient::anonymous(nodes).send(&calls::read_tombstone(name))?;
+    Ok(found.unwrap_or_default())
 }
 
 /// Returns the highest revision that the keyspaces of `tombstone` may have served, given a backup of the log `log`.

@@ -85,10 +85,11 @@ fn check_capacity(
 /// Returns whether the keyspace was restored with these steps, and has changed only as far as ended leases explain.
 /// Restored leases expire even while all clients are stopped, each in at most one revision.
 pub(crate) fn is_unwritten_restore(info: &ImportInfo, steps: &RestoreSteps) -> bool {
-    let (Some(import), Some(revision), Some(leases)) = (&info.copied, info.revision, info.leases) else {
+    let (Some(import), Some(leases)) = (&info.copied, info.leases) else {
         return false;
     };
-    import.source == steps.source && revision.abs_diff(import.revision) <= steps.inventory.leases.saturating_sub(leases)
+    import.source == steps.source
+        && info.revision.abs_diff(import.revision) <= steps.inventory.leases.saturating_sub(leases)
 }
 
 /// U6: says that a restore leaves the access records as they are. This cluster may have the name and the CA of the saved
@@ -116,7 +117,7 @@ pub(crate) fn send_restore(
     }
     // The log takes any new revision for a write. Without one, it decides, because this node may lag.
     let has_only_expired = sender.read_info().is_ok_and(|info| {
-        is_unwritten_restore(&info, steps) && info.revision > info.copied.map(|import| import.revision)
+        is_unwritten_restore(&info, steps) && info.copied.is_some_and(|import| info.revision > import.revision)
     });
     if has_only_expired {
         eprintln!("{name} was restored from this file already, and some of its leases have ended since");

@@ -21,13 +21,12 @@ impl Probes {
     fn of(follower: &NodeStatus) -> Probes {
         Probes::Ineffective(match follower.host_probe {
             Some(HostProbeState::Armed) => return Probes::Armed,
-            Some(HostProbeState::Pending | HostProbeState::Other) => return Probes::Unknown,
+            Some(HostProbeState::Pending | HostProbeState::Other) | None => return Probes::Unknown,
             Some(HostProbeState::Blocked) => "TCP to its peer port is blocked from",
             Some(HostProbeState::Intercepted) => "a proxy answers the host probes of",
             Some(HostProbeState::Suspended) => "after a short outage, host probes are suspended on",
             Some(HostProbeState::NoDirectPath) => "there is no direct path to it from",
             Some(HostProbeState::Off) => "host probes are off on",
-            None => "an older version runs on",
         })
     }
 }
@@ -176,7 +175,6 @@ mod tests {
             (Some(Suspended), "after a short outage, host probes are suspended on"),
             (Some(NoDirectPath), "there is no direct path to it from"),
             (Some(Off), "host probes are off on"),
-            (None, "an older version runs on"),
         ] {
             assert_eq!(line(&cluster(&[state; 2])), by_timeout(&format!("({reason} n2, n3)")));
         }
@@ -238,19 +236,14 @@ mod tests {
     }
 
     #[test]
-    fn the_statuses_of_older_and_newer_versions_are_understood() {
-        let mut statuses = cluster(&[Some(Armed); 2]);
-        let (mut older, mut newer) = (json!(statuses[1]), json!(statuses[2]));
-        assert_eq!(
-            older.as_object_mut().unwrap().remove("host_probe"),
-            Some(json!("armed"))
-        );
+    fn a_state_of_a_newer_version_counts_as_unknown() {
+        let mut statuses = cluster(&[Some(Off), Some(Armed)]);
+        let mut newer = json!(statuses[2]);
         newer["host_probe"] = json!("a_future_state");
-        statuses[1] = serde_json::from_value(older).unwrap();
         statuses[2] = serde_json::from_value(newer).unwrap();
         assert_eq!(
             line(&statuses),
-            by_timeout("(an older version runs on n2), unless host probes work on n3")
+            by_timeout("(host probes are off on n2), unless host probes work on n3")
         );
     }
 }

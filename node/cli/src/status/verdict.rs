@@ -220,8 +220,8 @@ mod tests {
         };
         let passed = [Some("a"), Some("b"), Some("c"), None].map(|name| check(verdict(), name).is_ok());
         assert_eq!(passed, [true, false, false, false]);
-        let error = check(Err(VerdictError::Unsupported), None).expect_err("no verdict");
-        assert!(error.to_string().contains("older release"), "{error}");
+        let error = check(Err(VerdictError::NoMember), None).expect_err("no verdict");
+        assert!(error.to_string().contains("no member"), "{error}");
     }
 
     #[test]

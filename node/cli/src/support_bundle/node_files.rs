@@ -1,4 +1,4 @@
-//! The files of one node in a support bundle. Everything is redacted here, because older nodes redact nothing.
+//! The files of one node in a support bundle. Everything is redacted here, because public routes redact nothing.
 
 use std::time::Duration;
 
@@ -104,7 +104,6 @@ fn read_diagnostics(endpoint: &str, admin: &AdminTarget, timeout: Duration) -> R
 fn check_response((code, body): (u16, String)) -> Result<String> {
     match code {
         200 => Ok(body),
-        404 if body.is_empty() => bail!("the node runs an older version"),
         _ => {
             let json = serde_json::from_str::<Value>(&body).unwrap_or_default();
             bail!("HTTP status {code}: {}", json["reason"].as_str().unwrap_or(body.trim()))

@@ -36,8 +36,6 @@ pub struct Call<T> {
     pub(super) scope: Scope,
     pub(super) retry: RetryPolicy,
     pub(super) needs_credentials: bool,
-    /// What an older version lacks, for the error message.
-    pub(super) feature: &'static str,
     timeout: Option<Duration>,
     processing_time: Duration,
     response: PhantomData<fn() -> T>,
@@ -45,7 +43,7 @@ pub struct Call<T> {
 
 impl<T> Call<T> {
     /// Creates a call that sends the client's credentials.
-    pub(super) fn new(method: &'static str, path: &str, retry: RetryPolicy, feature: &'static str) -> Call<T> {
+    pub(super) fn new(method: &'static str, path: &str, retry: RetryPolicy) -> Call<T> {
         Call {
             method,
             path: path.to_owned(),
@@ -53,7 +51,6 @@ impl<T> Call<T> {
             scope: Scope::Node,
             retry,
             needs_credentials: true,
-            feature,
             timeout: None,
             processing_time: Duration::ZERO,
             response: PhantomData,
@@ -61,11 +58,11 @@ impl<T> Call<T> {
     }
 
     /// Creates a `GET` request without credentials.
-    pub(super) fn public(path: &str, feature: &'static str) -> Call<T> {
+    pub(super) fn public(path: &str) -> Call<T> {
         Call {
             json: None,
             needs_credentials: false,
-            ..Call::new("GET", path, RetryPolicy::EachEndpoint, feature)
+            ..Call::new("GET", path, RetryPolicy::EachEndpoint)
         }
     }
 

@@ -40,24 +40,24 @@ const REJOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Reads a keyspace's status. `T` is [`status::NodeStatus`], or has some of its fields.
 pub fn read_status<T>() -> Call<T> {
-    Call::public("/v1/status", "keyspaces").with_scope(Scope::Keyspace)
+    Call::public("/v1/status").with_scope(Scope::Keyspace)
 }
 
 /// Lists the keyspaces.
 pub fn list_keyspaces() -> Call<Vec<KeyspaceStatus>> {
-    Call::public(keyspaces::PATH, "keyspaces")
+    Call::public(keyspaces::PATH)
 }
 
 /// Changes a keyspace. Every such request is idempotent.
 pub fn change_keyspace(request: &KeyspaceRequest, retry: RetryPolicy) -> Call<Value> {
-    Call::new("POST", keyspaces::PATH, retry, "this command")
+    Call::new("POST", keyspaces::PATH, retry)
         .with_body(request)
         .with_timeout(KEYSPACE_TIMEOUT)
 }
 
 /// Changes or assesses a configuration. The epoch makes the change idempotent (R2).
 pub fn reconfigure(request: &ChangeRequest) -> Call<ChangeResponse> {
-    Call::new("POST", reconfigure::PATH, EachEndpoint, "this request")
+    Call::new("POST", reconfigure::PATH, EachEndpoint)
         .with_body(request)
         .with_scope(Scope::Keyspace)
         .with_timeout(RECONFIGURE_TIMEOUT)
@@ -65,14 +65,14 @@ pub fn reconfigure(request: &ChangeRequest) -> Call<ChangeResponse> {
 
 /// Makes a keyspace's replicas hash their rows. A repetition joins a running comparison.
 pub fn start_comparison() -> Call<ComparisonStarted> {
-    Call::new("POST", comparison::PATH, EachEndpoint, "the comparison of replicas")
+    Call::new("POST", comparison::PATH, EachEndpoint)
         .with_scope(Scope::Keyspace)
         .with_timeout(KEYSPACE_TIMEOUT)
 }
 
 /// Decides a keyspace's mismatches for the replica on `node`, which must receive the call.
 pub fn trust_replica(node: u64) -> Call<ComparisonStatus> {
-    Call::new("POST", comparison::TRUST_PATH, EachEndpoint, "--trust")
+    Call::new("POST", comparison::TRUST_PATH, EachEndpoint)
         .with_body(&TrustRequest { node })
         .with_scope(Scope::Keyspace)
         .with_timeout(KEYSPACE_TIMEOUT)
@@ -80,20 +80,19 @@ pub fn trust_replica(node: u64) -> Call<ComparisonStatus> {
 
 /// Reads the results of a keyspace's comparisons.
 pub fn read_comparison() -> Call<ComparisonStatus> {
-    Call::public(comparison::PATH, "the comparison of replicas").with_scope(Scope::Keyspace)
+    Call::public(comparison::PATH).with_scope(Scope::Keyspace)
 }
 
 /// Transfers leadership. A repetition could transfer it a second time.
 pub fn move_leader(request: &MoveLeaderRequest) -> Call<LeaderMoved> {
-    let feature = "leadership transfers on its admin port";
-    Call::new("POST", leadership::PATH, AtMostOnce, feature)
+    Call::new("POST", leadership::PATH, AtMostOnce)
         .with_body(request)
         .with_processing_time(MOVE_LEADER_PROCESSING_TIME)
 }
 
 /// Lists the maintenance permits.
 pub fn list_permits() -> Call<Value> {
-    Call::public(maintenance::PATH, "maintenance permits")
+    Call::public(maintenance::PATH)
 }
 
 /// Requests a maintenance permit. A repetition renews it.
@@ -107,7 +106,7 @@ pub fn end_permit(node: &str) -> Call<IgnoredAny> {
 }
 
 fn permit_call<T>(method: &'static str, path: &str) -> Call<T> {
-    Call::new(method, path, EachEndpoint, "maintenance permits").with_processing_time(maintenance::RESPONSE_TIMEOUT)
+    Call::new(method, path, EachEndpoint).with_processing_time(maintenance::RESPONSE_TIMEOUT)
 }
 
 /// Lists the named tokens.
@@ -126,66 +125,56 @@ pub fn revoke_token(name: &str) -> Call<IgnoredAny> {
 }
 
 fn token_call<T>(method: &'static str, path: &str, retry: RetryPolicy) -> Call<T> {
-    Call::new(method, path, retry, "named tokens").with_processing_time(TOKEN_PROCESSING_TIME)
+    Call::new(method, path, retry).with_processing_time(TOKEN_PROCESSING_TIME)
 }
 
 /// Recovers the cluster without some nodes, or reports what that would do. Only the administrator repeats an attempt
 /// whose outcome is unknown, because a second one would interrupt it.
 pub fn recover(request: &RecoverRequest) -> Call<RecoverResponse> {
-    Call::new("POST", recovery::PATH, AtMostOnce, "online recovery")
+    Call::new("POST", recovery::PATH, AtMostOnce)
         .with_body(request)
         .with_processing_time(RECOVERY_PROCESSING_TIME)
 }
 
 /// Takes the next steps of a rejoin after a recovery.
 pub fn rejoin(request: &RejoinRequest) -> Call<RejoinResponse> {
-    Call::new(
-        "POST",
-        recovery::REJOIN_PATH,
-        RetryPolicy::EachEndpoint,
-        "online recovery",
-    )
-    .with_body(request)
-    .with_processing_time(REJOIN_TIMEOUT)
+    Call::new("POST", recovery::REJOIN_PATH, EachEndpoint)
+        .with_body(request)
+        .with_processing_time(REJOIN_TIMEOUT)
 }
 
 /// Deletes or lists the data that nodes have set aside when they were fenced.
 pub fn delete_fenced(request: &DeleteFencedRequest) -> Call<DeleteFencedResponse> {
-    Call::new(
-        "POST",
-        recovery::DELETE_FENCED_PATH,
-        EachEndpoint,
-        "the deletion of fenced data",
-    )
-    .with_body(request)
-    .with_processing_time(REJOIN_TIMEOUT)
+    Call::new("POST", recovery::DELETE_FENCED_PATH, EachEndpoint)
+        .with_body(request)
+        .with_processing_time(REJOIN_TIMEOUT)
 }
 
 /// Lists the nodes with revoked certificates.
 pub fn list_revocations() -> Call<Vec<RevokedNode>> {
-    Call::public(revocations::PATH, "revoked certificates")
+    Call::public(revocations::PATH)
 }
 
 /// Revokes or allows a node's certificates, and lists the nodes with revoked certificates.
 pub fn change_revocation(request: &RevocationRequest) -> Call<Vec<RevokedNode>> {
-    Call::new("POST", revocations::PATH, EachEndpoint, "revoked certificates")
+    Call::new("POST", revocations::PATH, EachEndpoint)
         .with_body(request)
         .with_processing_time(REVOCATION_PROCESSING_TIME)
 }
 
 /// Reads what the cluster remembers of deleted keyspaces with this name.
 pub fn read_tombstone(name: &str) -> Call<Option<KeyspaceTombstone>> {
-    Call::public(&format!("{}/{name}", rollback::TOMBSTONES_PATH), "tombstones").with_timeout(STEP_TIMEOUT)
+    Call::public(&format!("{}/{name}", rollback::TOMBSTONES_PATH)).with_timeout(STEP_TIMEOUT)
 }
 
 /// Reads the limits and the progress of an import.
 pub fn read_import_info() -> Call<ImportInfo> {
-    Call::public(import::PATH, "copying into a keyspace").with_scope(Scope::Keyspace)
+    Call::public(import::PATH).with_scope(Scope::Keyspace)
 }
 
 /// Asks whether clients could reach a keyspace with this name at a node.
 pub fn has_address(name: &str) -> Call<bool> {
-    Call::public(&format!("{}/{name}", import::ADDRESS_PATH), "address checks")
+    Call::public(&format!("{}/{name}", import::ADDRESS_PATH))
 }
 
 /// Proposes one step of an import.
@@ -215,7 +204,7 @@ pub fn propose_rollback_step(request: &RollbackRequest, retry: RetryPolicy) -> C
 
 /// All steps of imports and rollbacks are idempotent.
 fn step_call<T>(path: &str, retry: RetryPolicy) -> Call<T> {
-    Call::new("POST", path, retry, "this command")
+    Call::new("POST", path, retry)
         .with_scope(Scope::Replica)
         .with_timeout(STEP_TIMEOUT)
 }

@@ -138,10 +138,9 @@ impl AdminError {
     }
 }
 
-/// Parses a response of `endpoint`. `feature` names what the node lacks if it does not know the call.
+/// Parses a response of `endpoint`.
 pub(super) fn parse_response<T: DeserializeOwned>(
     endpoint: &str,
-    feature: &str,
     response: &TextResponse,
 ) -> Result<T, EndpointFailure> {
     let text = response.body.trim();
@@ -170,9 +169,10 @@ pub(super) fn parse_response<T: DeserializeOwned>(
         _ => FailureKind::Unknown,
     };
     let reason = match kind {
-        FailureKind::Unsupported => format!(
-            "{endpoint} runs an older version that does not support {feature}: upgrade it, or use another node (--endpoints)"
-        ),
+        FailureKind::Unsupported => {
+            let endpoint = endpoint.to_owned();
+            RequestError::Unsupported { endpoint }.to_string()
+        }
         _ if text.is_empty() => format!("{endpoint}: HTTP status {}", response.code),
         FailureKind::Rejected => text.to_owned(),
         _ => format!("{endpoint}: {text}"),

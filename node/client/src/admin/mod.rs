@@ -82,13 +82,9 @@ impl AdminClient {
         }
     }
 
-    /// Returns the keyspaces that the node at `endpoint` knows. The list is empty, without even `default`, if the node's
-    /// version has no keyspaces.
+    /// Returns the keyspaces that the node at `endpoint` knows.
     pub fn list_keyspaces_at(&self, endpoint: &str) -> Result<Vec<KeyspaceStatus>, AdminError> {
-        match self.at([endpoint]).send(&calls::list_keyspaces()) {
-            Err(error) if error.has(FailureKind::Unsupported) => Ok(Vec::new()),
-            result => result,
-        }
+        self.at([endpoint]).send(&calls::list_keyspaces())
     }
 
     /// Sets `may_have_effect` if the outcome of a change is unknown at some endpoint.
@@ -154,6 +150,6 @@ impl AdminClient {
             credentials,
             timeout,
         )?;
-        error::parse_response(endpoint, call.feature, &response)
+        error::parse_response(endpoint, &response)
     }
 }

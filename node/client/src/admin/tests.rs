@@ -8,7 +8,7 @@ use crate::connection::TlsOptions;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Responses as version 0.4.0 sends them, without the protocol version.
+/// Responses, without the protocol version.
 const OK: &str = "200 OK\r\n\r\ntrue";
 const PLAIN_503: &str = "503 X\r\n\r\nthe request timed out";
 const CHALLENGE_503: &str = "503 X\r\nwww-authenticate: Bearer\r\n\r\nthe token file cannot be read";
@@ -71,7 +71,7 @@ fn client(nodes: &[MockNode]) -> AdminClient {
 }
 
 fn change(retry: RetryPolicy) -> Call<bool> {
-    Call::new("POST", "/change", retry, "changes")
+    Call::new("POST", "/change", retry)
 }
 
 /// Sends a change to two nodes, which fail with these responses at first. Returns the result, and their `POST` counts.
@@ -141,11 +141,12 @@ fn a_later_round_does_not_hide_an_unknown_outcome() {
 }
 
 #[test]
-fn the_404_of_a_proxy_does_not_mean_an_older_version() {
-    for (response, is_older) in [(NO_ROUTE, true), ("404 X\r\n\r\nno backend", false)] {
+fn the_404_of_a_proxy_does_not_mean_an_unsupported_route() {
+    for (response, is_unsupported) in [(NO_ROUTE, true), ("404 X\r\n\r\nno backend", false)] {
         let node = MockNode::start(response, Vec::new());
         let listed = client(&[]).list_keyspaces_at(&format!("http://{}", node.address));
-        assert_eq!(listed.is_ok(), is_older, "{response}");
+        let error = listed.expect_err("no list");
+        assert_eq!(error.has(FailureKind::Unsupported), is_unsupported, "{response}");
         node.stop();
     }
 }

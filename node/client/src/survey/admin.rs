@@ -75,8 +75,8 @@ pub enum RequestError {
         /// The response body.
         body: String,
     },
-    /// The node does not serve the requested path, because it runs an older version.
-    #[error("{endpoint} runs an older build that does not support this request: upgrade it")]
+    /// The node's version lacks the route, or a field of the request.
+    #[error("{endpoint} does not support this request: upgrade it, or use another node (--endpoints)")]
     Unsupported {
         /// The node's admin port.
         endpoint: String,
@@ -84,6 +84,16 @@ pub enum RequestError {
 }
 
 impl RequestError {
+    /// Returns the error for a response whose status is not 200. That to an unknown route has no body.
+    #[must_use]
+    pub fn from_status(endpoint: &str, code: u16, body: String) -> RequestError {
+        let endpoint = endpoint.to_owned();
+        match code {
+            404 if body.is_empty() => RequestError::Unsupported { endpoint },
+            _ => RequestError::Status { endpoint, code, body },
+        }
+    }
+
     /// Returns whether the node works, but is outside the regions of the keyspace that the request names.
     #[must_use]
     pub fn is_placed_elsewhere(&self) -> bool {
@@ -134,7 +144,7 @@ pub fn token_variable() -> &'static str {
         .unwrap_or(TOKEN_VARIABLE)
 }
 
-/// Parses `--token-file`. The value of the node's variable is rejected if its deprecated name has another value.
+/// Parses `--token-file`. The value of the node's variable is rejected if its old name has another value.
 #[derive(Clone)]
 struct TokenFileParser;
 
@@ -313,11 +323,8 @@ pub fn download<E: From<RequestError>>(
                 }
                 Ok(())
             }
-            AdminResponse::Failure(TextResponse { code: 404, body, .. }) if body.is_empty() => {
-                Err(RequestError::Unsupported { endpoint }.into())
-            }
             AdminResponse::Failure(TextResponse { code, body, .. }) => {
-                Err(RequestError::Status { endpoint, code, body }.into())
+                Err(RequestError::from_status(&endpoint, code, body).into())
             }
         }
     })?

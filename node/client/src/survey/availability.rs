@@ -67,24 +67,8 @@ impl Availability {
                 .map(|member| member.node)
                 .collect()
         };
-        let mut observation = Observation::of_log(report);
-        let verdict = match verdict.filter(|verdict| !verdict.keyspaces.is_empty()) {
-            Some(verdict) if verdict.keyspaces[0].absent.is_some() => verdict,
-            // The verdict of an older release has no details.
-            Some(mut verdict) => {
-                observation.disconnect(
-                    &select(&|member| verdict.down.contains(&member.name))
-                        .into_iter()
-                        .collect(),
-                );
-                let details = judge(&observation, &mut ToleranceCache::default()).keyspaces.remove(0);
-                let log = &mut verdict.keyspaces[0];
-                log.write_blocker = details.write_blocker.filter(|_| log.state == State::Stopped);
-                log.absent = details.absent;
-                verdict
-            }
-            None => judge(&observation, &mut ToleranceCache::default()),
-        };
+        let verdict = verdict.filter(|verdict| !verdict.keyspaces.is_empty());
+        let verdict = verdict.unwrap_or_else(|| judge(&Observation::of_log(report), &mut ToleranceCache::default()));
         let absence = |member: &Member| absent(&verdict.keyspaces[0]).find(|absent| absent.node == member.node);
         let down = select(&|member| absence(member).is_some_and(|absent| absent.abstention.is_none()));
         let rejection = |node: &NodeId| Some((*node, view.member(*node)?.rejection.as_ref()?.summary()));
@@ -544,19 +528,12 @@ mod tests {
             expected.summary()
         );
 
-        let mut with_default = verdict.clone();
-        with_default
-            .keyspaces
-            .insert(0, Availability::evaluate(&live).log().clone());
-        // An older release sends no details.
-        (verdict.keyspaces[0].absent, verdict.keyspaces[0].write_blocker) = (None, None);
-        for verdict in [with_default, verdict] {
-            let line = Availability::new(&live, Some(verdict)).summary();
-            assert!(
-                line.starts_with("WRITES DO NOT WORK") && line.ends_with("; down: n2, n3, n4"),
-                "{line}"
-            );
-        }
+        verdict.keyspaces.insert(0, Availability::evaluate(&live).log().clone());
+        let line = Availability::new(&live, Some(verdict)).summary();
+        assert!(
+            line.starts_with("WRITES DO NOT WORK") && line.ends_with("; down: n2, n3, n4"),
+            "{line}"
+        );
     }
 
     #[test]

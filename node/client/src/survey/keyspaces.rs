@@ -240,12 +240,7 @@ fn summarize_replicas(
         let status = serde_json::from_str::<NodeStatus>(&text).ok()?;
         Some((status, serde_json::from_str::<RequestSummary>(&text).ok()?))
     });
-    let (mut status, recent) = told?;
-    // Add the nodes with a full disk here, because older versions do not report a full disk to their leader.
-    let full = reports.iter().filter(|report| !report.node.disk.enough);
-    status
-        .abstaining
-        .extend(full.map(|report| (report.node.node, Abstention::DiskFull)));
+    let (status, recent) = told?;
     let closed = reports.iter().filter(|report| report.status.unserved.is_some());
     let closed: Vec<&NodeStatus> = closed.map(|report| report.node).collect();
     let mut line = summary_from_status(name, status, &recent, &closed, verdict);

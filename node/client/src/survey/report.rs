@@ -1,4 +1,4 @@
-//! Converts the statuses of a log's nodes, of any release, into the input of the verdict.
+//! Converts the statuses of a log's nodes into the input of the verdict.
 
 use std::collections::BTreeMap;
 

@@ -23,12 +23,9 @@ pub enum VerdictError {
     /// No node was available to ask.
     #[error("no member of a cluster responds")]
     NoMember,
-    /// The node does not have the route.
-    #[error("the nodes run an older release, which gives no verdict over all keyspaces")]
-    Unsupported,
     /// The request has failed.
     #[error(transparent)]
-    Request(RequestError),
+    Request(#[from] RequestError),
     /// The response is not a verdict.
     #[error("invalid verdict: {0}")]
     Invalid(#[from] serde_json::Error),
@@ -36,11 +33,8 @@ pub enum VerdictError {
 
 /// Returns the verdict of the node at `endpoint`.
 pub fn fetch_from(endpoint: &str, timeout: Duration) -> Result<Verdict, VerdictError> {
-    match get(split_keyspace(endpoint).0, "/v1/verdict", timeout) {
-        Ok(text) => Ok(serde_json::from_str(&text)?),
-        Err(RequestError::Status { code: 404, .. }) => Err(VerdictError::Unsupported),
-        Err(error) => Err(VerdictError::Request(error)),
-    }
+    let text = get(split_keyspace(endpoint).0, "/v1/verdict", timeout)?;
+    Ok(serde_json::from_str(&text)?)
 }
 
 /// Returns the verdict of the best informed node that gives one. That node has a leader, and reaches the most members.
@@ -71,7 +65,7 @@ pub(super) fn describe_failure(verdict: &Verdict) -> Option<String> {
     let default_works = verdict.keyspace(DEFAULT).is_some_and(|it| it.state == State::Working);
     match verdict.state {
         State::Working => None,
-        // Replicas of an older release send no reports, and upgrade scripts wait for the first two words.
+        // Scripts wait for the first two words, also while the replicas of a keyspace send no reports.
         State::Unknown if default_works => Some(format!("writes work in default, but {}", verdict.summary)),
         State::Unknown => Some(format!("UNKNOWN whether writes work ({})", verdict.summary)),
         State::Stopped => Some(format!("WRITES DO NOT WORK ({})", verdict.summary)),

@@ -57,7 +57,7 @@ pub(crate) fn read_info(log: &AdminState) -> Result<ImportInfo, ImportError> {
         .as_ref()
         .is_some_and(|copied| copied.open && copied.mirror.is_none());
     Ok(ImportInfo {
-        revision: Some(reader.revision().0),
+        revision: reader.revision().0,
         leases: is_restored.then(|| reader.count_leases()).transpose()?,
         max_request_bytes: log.largest_request,
         copied,

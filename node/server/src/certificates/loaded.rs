@@ -38,7 +38,7 @@ impl CertificateSources {
                 fingerprint: one.fingerprint(),
                 key_id: one.key_id(),
                 issuer_key_id: find_issuer(one, intermediates, &cluster_cas),
-                not_before: Some(one.not_before),
+                not_before: one.not_before,
                 not_after: one.not_after,
             }));
         };
@@ -77,8 +77,8 @@ impl CertificateSources {
             clients,
             revoked,
             errors,
-            revoked_serials: Some(revoked_serials),
-            client_history_seconds: Some(history.as_secs()),
+            revoked_serials,
+            client_history_seconds: history.as_secs(),
         }
     }
 

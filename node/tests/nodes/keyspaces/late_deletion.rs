@@ -4,7 +4,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
-use crate::support::admin::{run_failing, run_ok, words};
+use crate::support::admin::{run_ok, words};
 use crate::support::{Cluster, http_request};
 
 const CREATE: &str = "keyspace create orders --home region-1 --accept-risk one-region";
@@ -14,9 +14,9 @@ async fn post(port: u16, body: &str) -> (u16, String) {
     response.map(|it| (it.status, it.body)).expect("a response")
 }
 
-/// Starts a proxy for the keyspace routes at `port`. It responds to a change that has an ID with `status` instead of
+/// Starts a proxy for the keyspace routes at `port`. It responds to a change that has an ID with status 504 instead of
 /// forwarding it. Returns its address, and those changes.
-async fn start_proxy(port: u16, status: u16) -> (String, mpsc::Receiver<String>) {
+async fn start_proxy(port: u16) -> (String, mpsc::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("an address").to_string();
     let (sender, withheld) = mpsc::channel(4);
@@ -34,7 +34,7 @@ async fn start_proxy(port: u16, status: u16) -> (String, mpsc::Receiver<String>)
                 listed.map(|it| (it.status, it.body)).expect("a response")
             } else if body.contains("\"id\"") {
                 sender.send(body).await.expect("the test runs");
-                (status, String::new())
+                (504, String::new())
             } else {
                 post(port, &body).await
             };
@@ -50,7 +50,7 @@ async fn a_request_that_has_timed_out_spares_the_next_keyspace_of_its_name() {
     let mut cluster = Cluster::prepare(1, "majority");
     cluster.bootstrap().await;
     let port = cluster.members[0].http;
-    let (proxy, mut delayed) = start_proxy(port, 504).await;
+    let (proxy, mut delayed) = start_proxy(port).await;
     run_ok(&cluster, &words(CREATE)).await;
     for command in ["delete", "purge"] {
         let line = format!("keyspace {command} orders --endpoints {proxy},127.0.0.1:{port}");
@@ -58,21 +58,11 @@ async fn a_request_that_has_timed_out_spares_the_next_keyspace_of_its_name() {
     }
     run_ok(&cluster, &words(CREATE)).await;
 
-    // The proxy now acts as a node that does not know the field.
-    let (older_node, mut rejected) = start_proxy(port, 422).await;
-    // After an unknown outcome, the command sends no second request without the ID.
-    let (slow_node, mut withheld) = start_proxy(port, 504).await;
-    let line = format!("keyspace delete orders --endpoints {slow_node},{older_node}");
-    let text = run_failing(&cluster, &words(&line)).await;
-    assert!(text.contains("HTTP status 504"), "{text}");
-    assert!(withheld.try_recv().is_ok() && rejected.try_recv().is_ok());
-
     for command in ["delete", "purge"] {
         let (status, body) = post(port, &delayed.try_recv().expect("a delayed request")).await;
         assert!(status == 409 && body.contains("now has the ID"), "{command}: {body}");
-        let line = format!("keyspace {command} orders --endpoints {older_node}");
+        let line = format!("keyspace {command} orders --endpoints 127.0.0.1:{port}");
         let text = run_ok(&cluster, &words(&line)).await;
         assert!(text.contains(&format!("orders is {command}d")), "{text}");
-        rejected.try_recv().expect("a first attempt with the ID");
     }
 }

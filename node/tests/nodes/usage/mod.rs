@@ -42,8 +42,8 @@ fn assert_printable(text: &str) {
     assert!(text.bytes().all(|byte| matches!(byte, b'\n' | b' '..=b'~')), "{text:?}");
 }
 
-/// Forwards requests to an admin port, but responds like release 0.5.0 to those for the routes that it lacks.
-async fn serve_as_older_node(listener: TcpListener, admin_port: u16) {
+/// Forwards requests to an admin port, but responds like a node without the routes for usage and diagnostics.
+async fn serve_without_routes(listener: TcpListener, admin_port: u16) {
     while let Ok((mut client, _)) = listener.accept().await {
         tokio::spawn(async move {
             let mut head = Vec::new();
@@ -71,16 +71,19 @@ async fn a_node_without_the_routes_is_named_and_the_others_are_used() {
     let mut cluster = Cluster::start(2, "majority").await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let old = listener.local_addr().expect("an address");
-    tokio::spawn(serve_as_older_node(listener, cluster.members[0].http));
+    tokio::spawn(serve_without_routes(listener, cluster.members[0].http));
     let endpoints = format!("--endpoints {old},127.0.0.1:{}", cluster.members[1].http);
 
     let usage = run_json(&cluster, &format!("keyspace usage default {endpoints}")).await;
     assert_eq!(usage["node"], "n2");
     let top = run_json(&cluster, &format!("top --duration 10ms {endpoints}")).await;
     assert_eq!(rows(&top["nodes"]), ["n2"]);
-    assert!(top["missing"][0]["reason"].to_string().contains("older build"), "{top}");
+    assert!(
+        top["missing"][0]["reason"].to_string().contains("does not support"),
+        "{top}"
+    );
     let manifest = run_json(&cluster, &format!("support-bundle --out mixed.tar.gz {endpoints}")).await;
-    let expected = "n1 lacks settings.json and warnings.log: the node runs an older version";
+    let expected = "n1 lacks settings.json and warnings.log: HTTP status 404: ";
     assert!(rows(&manifest["failures"]).contains(&expected.into()), "{manifest}");
     let files = bundle::extract(&cluster, "mixed.tar.gz");
     assert!(files.contains_key("node-1/metrics.txt") && files.contains_key("node-2/settings.json"));
@@ -88,6 +91,6 @@ async fn a_node_without_the_routes_is_named_and_the_others_are_used() {
     cluster.members[1].kill();
     for command in ["keyspace usage default", "top --duration 10ms"] {
         let error = run_failing(&cluster, &words(&format!("{command} --timeout 30s {endpoints}"))).await;
-        assert!(error.contains("runs an older build"), "{error}");
+        assert!(error.contains("does not support this request"), "{error}");
     }
 }

@@ -1,9 +1,8 @@
-//! Decides whether a node may stop while some member runs a version without maintenance permits, or while requests for a
-//! permit fail.
+//! Decides whether a node may stop while its requests for a permit fail, for example because the token is wrong.
 //!
-//! In both cases, no permit can be recorded in the log, so the command applies the rules for permits (V2, V3)
-//! itself. It considers a member available if the member is ready, and both the keyspace's leader and the draining
-//! node are in contact with it.
+//! No permit can be recorded in the log then, so the command applies the rules for permits (V2, V3) itself. It
+//! considers a member available if the member is ready, and both the keyspace's leader and the draining node are in
+//! contact with it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -37,10 +36,7 @@ pub(super) fn decide(departure: &DrainingNode<'_>, own: NodeStatus, kind: Permit
         .map(|(_, other)| other.node)
         .collect();
 
-    let listed = departure.fetch("/v1/keyspaces")?;
-    let listed: Vec<KeyspaceStatus> = listed
-        .and_then(|page| serde_json::from_str(&page).ok())
-        .unwrap_or_default();
+    let listed: Vec<KeyspaceStatus> = serde_json::from_str(&departure.fetch("/v1/keyspaces")?).unwrap_or_default();
     let served = listed
         .iter()
         .filter(|row| row.name != DEFAULT && row.deleted.is_none() && row.unserved.is_none() && !row.remote);
