@@ -8,7 +8,6 @@ use control::comparison::{RepairBlocker, Standing};
 use status::NodeStatus;
 use testkit::divergence::insert_key;
 use testkit::http_request;
-use transport::wire::{COMPARISON_SINCE, VERSIONS};
 
 use crate::keyspaces::put_with_retry;
 use crate::out_of_service::assert_sends_client_away;
@@ -162,17 +161,4 @@ async fn a_keyspace_is_repaired_but_a_tie_in_a_placed_one_needs_an_administrator
     run_until(&cluster, &placed, EQUAL).await;
     assert_eq!(has_evidence(&cluster, "keyspaces/2"), [false, false, true]);
     run_until(&cluster, &trust, "nothing was changed").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_upgrade_of_the_last_replica_starts_a_comparison() {
-    let mut cluster = Cluster::prepare(3, "majority");
-    cluster.members[2].arguments = vec![format!("--wire-versions={}-{}", VERSIONS.oldest, COMPARISON_SINCE - 1)];
-    cluster.bootstrap().await;
-    put_with_retry(&cluster, cluster.members[2].clients, put("key", "1")).await;
-    cluster.members[2].arguments.clear();
-    diverge(&mut cluster.members[2], "");
-    await_repair(&cluster, 2).await;
-    assert_eq!(cluster.await_agreement().await.len(), 1);
-    assert_eq!(has_evidence(&cluster, ""), [false, false, true]);
 }

@@ -55,26 +55,10 @@ fn add_keyspace_listeners(member: &mut Member) -> u16 {
     port
 }
 
-/// The arguments that limit a node to the wire versions of the last release.
-const RELEASED_BUILD_ARGS: [&str; 2] = ["--wire-versions", "5-9"];
-
-/// Starts the nodes, the third with the wire versions of the last release, and creates `orders`.
-async fn start_mixed(cluster: &mut Cluster) {
-    cluster.members[2]
-        .arguments
-        .extend(RELEASED_BUILD_ARGS.map(str::to_owned));
+/// Starts the nodes, and creates `orders`.
+async fn start_with_orders(cluster: &mut Cluster) {
     cluster.bootstrap().await;
     run_ok(cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
-}
-
-/// Restarts the third node of [`start_mixed`] with the current wire versions.
-fn upgrade_third(cluster: &mut Cluster) {
-    let third = &mut cluster.members[2];
-    third.stop();
-    third
-        .arguments
-        .retain(|word| !RELEASED_BUILD_ARGS.contains(&word.as_str()));
-    third.start(false);
 }
 
 async fn keyspace_status(cluster: &Cluster, name: &str) -> KeyspaceStatus {

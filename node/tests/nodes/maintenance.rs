@@ -17,12 +17,10 @@ async fn nodes_stop_only_while_every_keyspace_keeps_its_quorums() {
     for member in &mut cluster.members[1..] {
         member.arguments = ["--set=reluctance=1", "--set=hand_back=0"].map(str::to_owned).into();
     }
-    cluster.members[4].arguments.push("--wire-versions=5-9".to_owned());
     cluster.bootstrap().await;
     let create = ["keyspace", "create", "orders", "--home=region-2", "--system=counts 4/2"];
     run_until(&cluster, &create, "is led from").await;
 
-    check_cli_decides_in_mixed_version_cluster(&mut cluster).await;
     check_request_and_release(&cluster).await;
     check_concurrent_drains(&mut cluster).await;
     check_failed_node_counts_as_unavailable(&mut cluster).await;
@@ -38,31 +36,6 @@ fn drain(member: &Member, longest: &str) -> impl FnOnce() -> Output + use<> {
 
 fn stderr_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
-}
-
-async fn check_cli_decides_in_mixed_version_cluster(cluster: &mut Cluster) {
-    run_until(cluster, &["maintenance", "request", "n1"], "n5 speaks wire version 9").await;
-    let text = stderr_text(&drain(&cluster.members[4], "1m")());
-    assert!(!text.contains("without a maintenance permit"), "{text}");
-    cluster.members[4].stop();
-    let endpoint = format!("--endpoints=127.0.0.1:{}", cluster.members[3].http);
-    run_until(cluster, &["status", "--keyspace=orders", &endpoint], "down: n5").await;
-    // The command can notice that before the node does.
-    let has_noticed = async || {
-        let page = cluster.members[3].get("/keyspaces/orders/v1/status").await?;
-        let status: status::NodeStatus = serde_json::from_str(&page).ok()?;
-        (status.votes(NodeId(4)) && !status.votes(NodeId(5))).then_some(())
-    };
-    cluster.until("n4 votes, and has lost n5", has_noticed).await;
-    let text = stderr_text(&drain(&cluster.members[3], "3s")());
-    assert!(
-        text.contains("without a maintenance permit: orders has no quorum of phase 1 without it while n5"),
-        "{text}"
-    );
-    cluster.members[4].arguments.pop();
-    cluster.members[4].start(false);
-    cluster.members[3].stop();
-    cluster.members[3].start(false);
 }
 
 /// Repeats a request until it is rejected for `reason`. Shortly after a leader or its peers have started, it may report

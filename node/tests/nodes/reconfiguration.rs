@@ -288,12 +288,25 @@ async fn risky_or_outdated_change_is_rejected_with_a_reason() {
     proposal.epoch.0 += 1;
     proposal.system = "counts 3/1".parse().expect("good");
     let member = &cluster.members[0];
-    let body = serde_json::json!({ "configuration": proposal }).to_string();
+    let body = serde_json::json!({ "configuration": proposal, "accept": ["one-node-stops"] }).to_string();
     let answer = member.post("/v1/reconfigure", &body).await.expect("it answers");
     assert!(
         answer.contains("\"outcome\":\"refused\"") && answer.contains("its disk is lost"),
         "{answer}"
     );
+    // No risk is accepted implicitly, whatever `strict` says.
+    let unanimous = quorum::Proposal {
+        system: "counts 1/3".parse().expect("good"),
+        ..proposal
+    };
+    for request in [
+        serde_json::json!({ "configuration": unanimous }),
+        serde_json::json!({ "configuration": unanimous, "strict": false }),
+    ] {
+        let answer = member.post("/v1/reconfigure", &request.to_string()).await;
+        let answer = answer.expect("it answers");
+        assert!(answer.contains("--accept-risk one-node-stops"), "{answer}");
+    }
     // The change succeeds once the risk is accepted, and repeating the command is a no-op.
     let accepted = ["quorum", "apply", "--system", "counts 3/1", "--accept-risk", "one-disk"];
     run_ok(&cluster, &accepted).await;

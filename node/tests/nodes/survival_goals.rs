@@ -7,7 +7,6 @@ use quorum::resilience::FailureDomain;
 use quorum::{Configuration, QuorumSystem as _};
 use serde_json::{Value, json};
 use status::NodeStatus;
-use transport::wire::GOALS_SINCE;
 
 use crate::support::Cluster;
 use crate::support::admin::{run_failing, run_ok, run_until, words};
@@ -92,7 +91,7 @@ async fn the_weights_follow_the_goal_the_home_and_the_members_until_a_system_end
         let status = await_keyspace(&cluster, 0, "default", "no change is in progress", |_| true).await;
         let mut proposal = newest(&status).proposal().clone();
         (proposal.epoch.0, proposal.system) = (proposal.epoch.0 + 1, quorum::SystemSpec::Majority);
-        let request = json!({ "configuration": proposal }).to_string();
+        let request = json!({ "configuration": proposal, "accept": ["one-region", "one-node-stops"] }).to_string();
         let answer = cluster.members[0].post("/v1/reconfigure", &request).await?;
         // The leader may take this epoch first, because it derives new weights when the round trips change.
         (!answer.contains("the change must have epoch")).then_some(answer)
@@ -156,17 +155,10 @@ async fn with_adapting_writes_survive_the_loss_of_a_region_and_then_of_the_leade
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_goal_is_set_once_every_node_knows_goals_and_outlasts_restarts() {
+async fn a_goal_outlasts_restarts() {
     let mut cluster = Cluster::prepare(3, "majority");
-    cluster.members[2].arguments = vec!["--wire-versions".to_owned(), format!("5-{}", GOALS_SINCE - 1)];
     cluster.bootstrap().await;
     let goal = words("keyspace goal default --survive region --adapt");
-    run_until(&cluster, &goal, "n3 speaks wire version 10").await;
-    run_ok(&cluster, &words("keyspace goal default --none")).await;
-
-    cluster.members[2].stop();
-    cluster.members[2].arguments.clear();
-    cluster.members[2].start(false);
     run_until(&cluster, &goal, "goal of default: survive a region, adapting").await;
     let refusal = run_failing(&cluster, &words("member remove n3 --accept-risk one-disk")).await;
     assert!(

@@ -10,10 +10,8 @@ use proto::v3lockpb::LockRequest;
 use proto::v3lockpb::lock_client::LockClient;
 use tonic::{Code, Status};
 
-use super::{
-    get_with_retry, keyspace_status, prepare, put_at, put_with_retry, retry_until_ok, start_mixed, upgrade_third,
-};
-use crate::support::admin::{run_failing, run_ok, run_until, synod, words};
+use super::{get_with_retry, keyspace_status, prepare, put_at, put_with_retry, retry_until_ok, start_with_orders};
+use crate::support::admin::{run_failing, run_ok, run_until, words};
 use crate::support::{Cluster, put};
 
 /// Sends twenty concurrent writes, and returns how many the rate limit rejects.
@@ -39,23 +37,9 @@ async fn await_limit(cluster: &Cluster, port: u16, limited: bool) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_limit_holds_at_every_node_over_a_restart_until_it_is_lifted() {
     let (mut cluster, ports) = prepare();
-    start_mixed(&mut cluster).await;
+    start_with_orders(&mut cluster).await;
     put_with_retry(&cluster, ports[0], put("k", "v")).await;
-    let limit = ["keyspace", "limit", "orders", "--writes", "2"];
-    let reason = run_failing(&cluster, &limit).await;
-    assert!(reason.contains("Upgrade every node first"), "{reason}");
-    run_ok(&cluster, &["keyspace", "limit", "orders", "--none"]).await;
-    upgrade_third(&mut cluster);
-    get_with_retry(&cluster, ports[2], "k").await;
-
-    retry_until_ok(&cluster, async || {
-        let told = synod(&cluster, &limit).await;
-        told.status
-            .success()
-            .then_some(())
-            .ok_or(Status::unavailable(format!("{told:?}")))
-    })
-    .await;
+    run_ok(&cluster, &["keyspace", "limit", "orders", "--writes", "2"]).await;
     cluster.members[1].kill();
     cluster.members[1].start(false);
     for (member, port) in cluster.members.iter().zip(&ports) {

@@ -1,7 +1,4 @@
-//! Local reads: with an older build, failing readers, restarts, snapshots and leadership transfers, and disabling them
-//! again.
-//!
-//! The current build with an older wire version simulates the older build.
+//! Local reads: with failing readers, restarts, snapshots and leadership transfers, and disabling them again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +9,6 @@ use rustix::process::Signal;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::Status;
-use transport::wire::{LOCAL_READS_SINCE, VERSIONS};
 
 use super::{add_keyspace_listeners, get_with_retry, put_with_retry, retry_until_ok, value};
 use crate::catch_up::{SETTINGS, await_trimmed, fill};
@@ -117,29 +113,6 @@ async fn await_status(cluster: &Cluster, part: &str) {
     retry_until_ok(cluster, says).await;
 }
 
-/// Performs a rolling upgrade to the current build, and checks that local reads are rejected until the last node is
-/// upgraded.
-async fn upgrade(cluster: &mut Cluster, counters: &mut [CheckedCounter]) {
-    for index in 0..cluster.members.len() {
-        if index == READER {
-            let create = ["keyspace", "create", "flags", "--home", "region-1", "--local-reads"];
-            for command in [&create[..], &["keyspace", "reads", "default", "--local-reads"]] {
-                let told = run_failing(cluster, command).await;
-                assert!(told.contains("n3 speaks wire version 9"), "{told}");
-            }
-            run_ok(cluster, &["keyspace", "reads", "default", "--at-leader"]).await;
-            assert!(!run_ok(cluster, &["keyspace", "list"]).await.contains("flags"));
-        }
-        let member = &mut cluster.members[index];
-        member.stop();
-        member
-            .arguments
-            .retain(|argument| !argument.starts_with("--wire-versions"));
-        member.start(false);
-        count(counters, cluster, index, &[0, 1, 2]).await;
-    }
-}
-
 async fn enable_local_reads(cluster: &Cluster) {
     let accepted = async || {
         let asked = synod(cluster, &["keyspace", "reads", "default", "--local-reads"]).await;
@@ -178,8 +151,6 @@ async fn every_node_serves_fresh_reads_and_no_write_needs_a_reader() {
     let relay = cluster.add_latency(&[], |_, _| Duration::from_millis(20));
     let ports: Vec<u16> = cluster.members.iter_mut().map(add_keyspace_listeners).collect();
     for member in &mut cluster.members {
-        let older = format!("--wire-versions={}-{}", VERSIONS.oldest, LOCAL_READS_SINCE - 1);
-        member.arguments.push(older);
         member.start(true);
     }
     cluster.leader().await;
@@ -190,7 +161,6 @@ async fn every_node_serves_fresh_reads_and_no_write_needs_a_reader() {
         CheckedCounter::start("orders", ports),
     ];
     count(counters, &cluster, 0, &[0, 1, 2]).await;
-    upgrade(&mut cluster, counters).await;
     enable_local_reads(&cluster).await;
 
     // Transfer the leadership, which also ensures that the reader leads no keyspace.

@@ -27,9 +27,6 @@ const CLUSTER_CLIENT_ONLY: [bool; 2] = [true, false];
 const TENANT_CLIENT_ONLY: [bool; 2] = [false, true];
 const NO_CLIENT: [bool; 2] = [false, false];
 
-/// Makes a node act like a build that cannot store the requirement.
-const OLDER_BUILD: &str = "--wire-versions=5-12";
-
 impl TenantFixture {
     async fn served(&self, port: u16, called: &str, host: &str) -> [bool; 2] {
         let mut served = NO_CLIENT;
@@ -260,25 +257,10 @@ async fn a_restored_copy_requires_its_own_ca_unless_the_restore_waives_it() {
 
 /// U11.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_requirement_is_replicated_once_the_last_node_is_upgraded() {
+async fn the_requirement_closes_the_keyspace_on_a_node_without_the_ca() {
     let mut fixture = prepare_first_without_cas();
-    fixture.cluster.members[2].arguments.push(OLDER_BUILD.to_owned());
     fixture.cluster.bootstrap().await;
     run_ok(&fixture.cluster, &words("keyspace create orders --home region-3")).await;
-    fixture.await_served("orders", CLUSTER_CLIENT_ONLY).await;
-    for line in [
-        "keyspace client-ca orders --own-ca",
-        "keyspace limit orders --size-limit 1GiB",
-    ] {
-        let refusal = run_failing(&fixture.cluster, &words(line)).await;
-        assert!(refusal.contains("Upgrade every node first"), "{refusal}");
-    }
-    fixture.await_served("orders", CLUSTER_CLIENT_ONLY).await;
-
-    let last = &mut fixture.cluster.members[2];
-    last.stop();
-    last.arguments.pop();
-    last.start(false);
     run_until(&fixture.cluster, &words("keyspace list"), "CLOSED").await;
     assert_eq!(fixture.by_name("orders").await, NO_CLIENT);
 }
@@ -305,13 +287,10 @@ fn prepare_first_without_cas() -> TenantFixture {
 async fn a_replaced_voter_without_the_ca_votes_but_accepts_no_client() {
     let mut fixture = prepare_first_without_cas();
     let cluster = &mut fixture.cluster;
-    // The requirement cannot be replicated, so only the reports of the other replicas protect the keyspace.
-    cluster.members[2].arguments.push(OLDER_BUILD.to_owned());
     cluster.bootstrap().await;
     run_ok(cluster, &["keyspace", "create", "orders", "--home", "region-2"]).await;
-    fixture.await_served("orders", CLUSTER_CLIENT_ONLY).await;
+    run_until(cluster, &words("keyspace list"), "CLOSED").await;
 
-    let cluster = &mut fixture.cluster;
     cluster.members[0].stop();
     fs::remove_dir_all(cluster.members[0].data().join("keyspaces/1")).expect("removed");
     cluster.members[0].start(false);

@@ -8,7 +8,7 @@ use proto::etcdserverpb::CompactionRequest;
 use proto::mvccpb::Event;
 use tonic::Status;
 
-use super::{client, get_with_retry, prepare, put_with_retry, retry_until_ok, start_mixed, upgrade_third};
+use super::{client, get_with_retry, prepare, put_with_retry, retry_until_ok, start_with_orders};
 use crate::catch_up::await_convergence;
 use crate::support::admin::run_ok;
 use crate::support::{Cluster, put};
@@ -57,7 +57,7 @@ fn large(key: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn large_values_survive_an_upgrade_kills_snapshots_and_compactions() {
+async fn large_values_survive_kills_snapshots_and_compactions() {
     let (mut cluster, ports) = prepare();
     let clients = cluster.members.iter().map(|member| member.clients).collect();
     let logs = [(clients, ""), (ports, "keyspaces/1")].map(|(ports, directory)| KeyspaceLog { ports, directory });
@@ -65,15 +65,8 @@ async fn large_values_survive_an_upgrade_kills_snapshots_and_compactions() {
     for member in &mut cluster.members {
         member.set("limits.memory_budget=512MiB");
     }
-    start_mixed(&mut cluster).await;
+    start_with_orders(&mut cluster).await;
 
-    // While one node runs the old version, no node writes value log files, so that every node can still be downgraded.
-    for log in &logs {
-        log.put(&cluster, "mixed").await;
-        log.assert_everywhere(&cluster, &["mixed"]).await;
-        assert!((0..3).all(|index| log.files(&cluster, index, "journal").is_empty()));
-    }
-    upgrade_third(&mut cluster);
     let mut first = Vec::new();
     for log in &logs {
         first.push(put_until_linked(&cluster, log).await);
@@ -87,7 +80,7 @@ async fn large_values_survive_an_upgrade_kills_snapshots_and_compactions() {
     cluster.members[..2].iter_mut().for_each(|member| member.kill());
     cluster.members.iter_mut().for_each(|member| member.start(false));
     for (log, revision) in logs.iter().zip(first) {
-        log.assert_everywhere(&cluster, &["mixed", "once", "missed"]).await;
+        log.assert_everywhere(&cluster, &["once", "missed"]).await;
         let mut watcher = Watcher::open(&format!("http://127.0.0.1:{}", log.ports[1]), false).await;
         watcher.watch_from("once", "", revision).await;
         assert!(watcher.next().await.expect("it is created").created);
@@ -105,7 +98,7 @@ async fn large_values_survive_an_upgrade_kills_snapshots_and_compactions() {
         std::fs::remove_dir_all(log.part(&cluster, 1, "state")).expect("the directory");
     }
     cluster.members[1].start(false);
-    let all = ["mixed", "once", "missed", "replaced"];
+    let all = ["once", "missed", "replaced"];
     for log in &logs {
         log.assert_everywhere(&cluster, &all).await;
     }

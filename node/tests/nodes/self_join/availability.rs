@@ -133,7 +133,8 @@ async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
     let mut without_second = present.proposal().clone();
     without_second.members.remove(1);
     let without_second = present.followed_by(without_second).expect("safe");
-    let request = serde_json::json!({ "configuration": without_second.proposal() }).to_string();
+    let accept = ["one-node-stops"];
+    let request = serde_json::json!({ "configuration": without_second.proposal(), "accept": accept }).to_string();
     let answer = cluster.members[0]
         .post("/v1/reconfigure", &request)
         .await

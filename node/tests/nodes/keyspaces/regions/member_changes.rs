@@ -130,8 +130,8 @@ async fn a_placement_and_a_demotion_are_not_admitted_together() {
     let status = members[0].status().await.expect("it answers");
     let mut proposal = status.newest().expect("it has one").configuration.clone();
     (proposal.epoch.0, proposal.members[2].role) = (2, quorum::Role::Learner);
-    let demote = json!({ "configuration": proposal, "strict": true }).to_string();
-    let place = json!({ "place": { "name": "orders", "regions": ["us", "eu", "ap"], "strict": true } }).to_string();
+    let demote = json!({ "configuration": proposal }).to_string();
+    let place = json!({ "place": { "name": "orders", "regions": ["us", "eu", "ap"] } }).to_string();
     let request_both = async || {
         let (demoted, placed) = tokio::join!(
             members[0].post("/v1/reconfigure", &demote),

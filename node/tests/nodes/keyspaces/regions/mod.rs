@@ -47,7 +47,9 @@ impl Regions {
 
     /// Places `orders` with its home in the first region, and returns the version of the placement.
     async fn place(&self, index: usize, regions: &[&str]) -> u64 {
-        let request = json!({ "place": { "name": "orders", "regions": regions, "home": regions.first() } });
+        let accept = ["one-region", "one-node-stops"];
+        let place = json!({ "name": "orders", "regions": regions, "home": regions.first(), "accept": accept });
+        let request = json!({ "place": place });
         let response = self.request(index, request).await;
         response["version"].as_u64().unwrap_or_else(|| panic!("{response}"))
     }
