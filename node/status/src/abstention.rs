@@ -39,7 +39,7 @@ impl NodeStatus {
     /// Returns the reason why this member does not vote although it is connected.
     #[must_use]
     pub fn abstention(&self, node: NodeId) -> Option<Abstention> {
-        // Older builds report only their own disk.
+        // This node's own full disk counts even if `abstaining` lacks it.
         let full = (node == self.node && !self.disk.enough).then_some(Abstention::DiskFull);
         self.abstaining.get(&node).copied().or(full)
     }

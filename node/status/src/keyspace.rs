@@ -14,7 +14,7 @@ pub struct KeyspaceStatus {
     /// The number that names the keyspace's directory under `keyspaces/` in each data directory. It is 0 for `default`,
     /// which uses the data directory itself.
     pub number: u64,
-    /// The ID of the keyspace's log, which its backups have too; older builds omit it.
+    /// The ID of the keyspace's log, which its backups have too.
     #[serde(default)]
     pub id: Option<u64>,
     /// The home region; empty if the keyspace has none.
@@ -45,7 +45,7 @@ pub struct KeyspaceStatus {
     /// The keyspace's size limit in bytes, if any.
     #[serde(default)]
     pub size_limit: Option<u64>,
-    /// Whether authentication is enabled; `None` if no replica is open, or if an older build reports.
+    /// Whether authentication is enabled; `None` if no replica is open.
     #[serde(default)]
     pub auth_enabled: Option<bool>,
     /// Whether the keyspace requires its own client CA.
@@ -60,7 +60,7 @@ pub struct KeyspaceStatus {
     /// The lower of the size limit and `storage.quota_bytes`; 0 if there is neither.
     #[serde(default)]
     pub quota_bytes: u64,
-    /// The alarms that are raised, under etcd's names; older builds omit them.
+    /// The alarms that are raised, under etcd's names.
     #[serde(default)]
     pub alarms: Vec<String>,
     /// The Unix time in seconds at which the keyspace was deleted, if it is deleted.
@@ -83,7 +83,7 @@ pub struct KeyspaceStatus {
     #[serde(default)]
     pub epoch: u64,
     /// The epochs of the configurations that the reporting replica has not retired, oldest first. It is empty if no
-    /// replica reports; older builds omit it.
+    /// replica reports.
     #[serde(default)]
     pub unretired_epochs: Vec<u64>,
     /// A description of the pending changes that will align the keyspace's members with the cluster's; `None` if there

@@ -87,8 +87,7 @@ pub struct NodeStatus {
     pub ballot_round: u64,
     /// Whether the leader has a phase 2 quorum, according to its last heartbeat. False without a leader.
     pub healthy: bool,
-    /// At a follower: whether its host probes would detect the loss of the leader's machine. Older versions do not
-    /// report it.
+    /// At a follower: whether its host probes would detect the loss of the leader's machine.
     #[serde(default)]
     pub host_probe: Option<HostProbeState>,
     /// R3: whether this node leads, and may propose under its newest configuration.
@@ -245,10 +244,10 @@ pub struct NodeStatus {
     pub comparison: ComparisonStatus,
     /// The lengths of the queues.
     pub queues: QueueLengths,
-    /// The disk usage. Older versions do not report it.
+    /// The disk usage.
     #[serde(default)]
     pub disk: DiskStatus,
-    /// The memory budget of the whole node, and its use. Older versions do not report it.
+    /// The memory budget of the whole node, and its use.
     #[serde(default)]
     pub memory: Option<MemoryStatus>,
     /// The alarms raised for the whole log, under etcd's names: [`NO_SPACE`], [`CORRUPT`]. For this node's own disk,
@@ -340,8 +339,7 @@ pub struct MemberStatus {
     /// Why the last attempt to connect to the member's peer address has failed, if it has.
     #[serde(default)]
     pub connection_error: Option<ConnectionErrorStatus>,
-    /// Whether this node knows that this incarnation of the member has ever been started. Older versions do not report
-    /// it.
+    /// Whether this node knows that this incarnation of the member has ever been started.
     #[serde(default)]
     pub started: Option<bool>,
     /// Whether the member has a maintenance permit, and so may stop at any moment.
@@ -369,7 +367,7 @@ pub struct MemberStatus {
     /// not report them.
     #[serde(default)]
     pub headroom_bytes: Option<u64>,
-    /// Whether the member's disk is full, but it can still vote on its reserve. Older versions do not report it.
+    /// Whether the member's disk is full, but it can still vote on its reserve.
     #[serde(default)]
     pub can_use_reserve: bool,
     /// The wire version of the current connection to the member, if any. During an upgrade it shows which members are

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::NodeStatus;
 
-/// How the linearizable reads of a log are served. Older versions do not report it.
+/// How the linearizable reads of a log are served.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ReadsStatus {
     /// Whether local reads are enabled, so that every node serves linearizable reads itself.
@@ -42,8 +42,6 @@ pub enum NoReadLeaseReason {
     Changing,
     /// The node does not respond to the leader.
     Silent,
-    /// The node's build does not support read leases.
-    Build,
     /// The node's clock drifts too much.
     Clock,
     /// The node is farther from the leader than `reads.max_round_trip`.
@@ -74,7 +72,6 @@ impl fmt::Display for NoReadLeaseReason {
             NoReadLeaseReason::NoLease => "the leader holds no lease",
             NoReadLeaseReason::Changing => "leader or members are changing",
             NoReadLeaseReason::Silent => "silent",
-            NoReadLeaseReason::Build => "older build",
             NoReadLeaseReason::Clock => "wrong clock",
             NoReadLeaseReason::Distance => "too far, see reads.max_round_trip",
             NoReadLeaseReason::Behind => "behind",

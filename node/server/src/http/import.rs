@@ -1,5 +1,5 @@
-//! `/v1/migration` and its old name `/v1/copy`: imports a backup or a live etcd into this log, for
-//! `synod snapshot restore --keyspace` and `synod migrate`.
+//! `/v1/migration`: imports a backup or a live etcd into this log, for `synod snapshot restore --keyspace` and
+//! `synod migrate`.
 //!
 //! `GET` returns the [`ImportInfo`]. `POST` proposes one step ([`StepRequest`]) and returns the progress of the import
 //! ([`StepResponse`]). Every step is idempotent. Errors are plain text: after status 503 the step may succeed later or
@@ -7,9 +7,7 @@
 
 use std::sync::Arc;
 
-use admin_api::import::{
-    ADDRESS_PATH, CHECK_PATH, ImportInfo, PAGE_PATH, PATH, ROLLBACK_PATH, StepRequest, StepResponse,
-};
+use admin_api::import::{ImportInfo, StepRequest, StepResponse};
 use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
@@ -33,26 +31,18 @@ pub(super) const MAX_BODY_BYTES: usize = MAX_FRAME / 3 * 4;
 
 pub(super) type ErrorResponse = (StatusCode, String);
 
-/// Returns the routes under `/v1/migration`, and the same routes under their old name `/v1/copy`. The CLI calls the old
-/// paths, because nodes of every version serve them.
+/// Returns the routes, also under the names that the CLI of 0.7.0 calls.
 pub(super) fn router() -> Router<Arc<AdminState>> {
-    let routes = |[steps, rollback, precheck, read_page, address]: [&str; 5]| {
+    let routes = |path: &str, rollback: &str| {
         Router::new()
-            .route(steps, post(propose).layer(DefaultBodyLimit::max(MAX_BODY_BYTES)))
-            .route(rollback, post(roll_back))
-            .route(precheck, post(check))
-            .route(read_page, post(page))
-            .route(steps, get(import_info))
-            .route(&format!("{address}/{{name}}"), get(has_address))
+            .route(path, post(propose).layer(DefaultBodyLimit::max(MAX_BODY_BYTES)))
+            .route(path, get(import_info))
+            .route(&format!("{path}/{rollback}"), post(roll_back))
+            .route(&format!("{path}/check"), post(check))
+            .route(&format!("{path}/page"), post(page))
+            .route(&format!("{path}/address/{{name}}"), get(has_address))
     };
-    let standard = [
-        "/v1/migration",
-        "/v1/migration/rollback",
-        "/v1/migration/check",
-        "/v1/migration/page",
-        "/v1/migration/address",
-    ];
-    routes(standard).merge(routes([PATH, ROLLBACK_PATH, CHECK_PATH, PAGE_PATH, ADDRESS_PATH]))
+    routes("/v1/migration", "rollback").merge(routes("/v1/copy", "back"))
 }
 
 async fn import_info(State(log): State<Arc<AdminState>>) -> Result<Json<ImportInfo>, ErrorResponse> {

@@ -1,4 +1,4 @@
-//! `/v1/maintenance` and its old name `/v1/absence`, on the admin port.
+//! `/v1/maintenance`, on the admin port.
 //!
 //! * `GET` lists the permits ([`PermitStatus`]), for any client
 //! * `POST` requests a permit ([`PermitRequest`])
@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use admin_api::FailureBody;
-use admin_api::maintenance::{PATH, PermitRequest, PermitStatus, RESPONSE_TIMEOUT, StopPreview};
+use admin_api::maintenance::{PermitRequest, PermitStatus, RESPONSE_TIMEOUT, StopPreview};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -25,9 +25,7 @@ use super::audit::AuditEntry;
 use super::drain;
 use crate::maintenance::{MAX_PERMIT_SECONDS, MaintenanceManager, PermitError};
 
-/// The current name of [`PATH`]. The CLI calls the old path, because nodes of every version serve it.
-const STANDARD_PATH: &str = "/v1/maintenance";
-
+/// Returns the routes, also under the name that the CLI and the operator of 0.7.0 call.
 pub(crate) fn router(manager: Arc<MaintenanceManager>) -> Router {
     let routes = |path: &str| {
         Router::new()
@@ -35,7 +33,9 @@ pub(crate) fn router(manager: Arc<MaintenanceManager>) -> Router {
             .route(&format!("{path}/{{node}}"), get(preview_stop).delete(end))
             .route(path, get(list))
     };
-    let router = routes(STANDARD_PATH).merge(routes(PATH)).with_state(manager);
+    let router = routes("/v1/maintenance")
+        .merge(routes("/v1/absence"))
+        .with_state(manager);
     router.merge(drain::intent_router())
 }
 

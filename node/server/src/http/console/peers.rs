@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn the_status_of_an_older_build_is_parsed() {
+    fn a_status_without_the_optional_fields_is_parsed() {
         let page = parse("h:1", &text(1)).expect("a page");
         assert_eq!((page.recent.throughput_rps, page.last_commit), (2.5, None));
         assert!(parse("h:1", "{}").is_none() && parse("h:1", "ok\n").is_none());

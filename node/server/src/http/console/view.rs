@@ -94,7 +94,7 @@ struct MemberSelfReport {
     slow: bool,
     handing_over: Option<NodeId>,
     disk: DiskStatus,
-    /// The node's memory budget and its use. Older versions do not report it.
+    /// The node's memory budget and its use.
     memory: Option<MemoryStatus>,
     store_bytes: u64,
     requests_per_second: f64,
