@@ -9,21 +9,21 @@ use status::capacity::LogCapacity;
 use storage::machine::{Command, CopyChange, CopyProgress, MirrorRejection};
 
 /// The path for the steps of an import, in each keyspace.
-pub const PATH: &str = "/v1/copy";
+pub const PATH: &str = "/v1/migration";
 
 /// A `POST` here rolls a migration back. It fences the keyspace, so that clients fail over to their other endpoints.
-pub const ROLLBACK_PATH: &str = "/v1/copy/back";
+pub const ROLLBACK_PATH: &str = "/v1/migration/rollback";
 
 /// A `POST` here is a dry run: it returns an error if import steps would fail. Otherwise it returns whether an import
 /// has begun or could begin.
-pub const CHECK_PATH: &str = "/v1/copy/check";
+pub const CHECK_PATH: &str = "/v1/migration/check";
 
 /// A `POST` of a key returns the [`MirrorPage`](storage::machine::MirrorPage) that starts at that key, while the keyspace is being migrated.
-pub const PAGE_PATH: &str = "/v1/copy/page";
+pub const PAGE_PATH: &str = "/v1/migration/page";
 
 /// A `GET` of this path followed by `/NAME`, in `default`, returns whether this node has a host name or port at which
 /// clients could reach a keyspace named `NAME`.
-pub const ADDRESS_PATH: &str = "/v1/copy/address";
+pub const ADDRESS_PATH: &str = "/v1/migration/address";
 
 /// The request for one step of an import.
 #[derive(Debug, Serialize, Deserialize)]

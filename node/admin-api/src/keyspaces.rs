@@ -202,15 +202,6 @@ impl KeyspaceRequest {
         }
     }
 
-    /// Sets or removes the ID that a deletion or purge requires. Nodes before 0.5.0 reject that field.
-    #[must_use]
-    pub fn with_required_id(mut self, required: Option<u64>) -> KeyspaceRequest {
-        if let KeyspaceRequest::Delete { id, .. } | KeyspaceRequest::Purge { id, .. } = &mut self {
-            *id = required;
-        }
-        self
-    }
-
     /// Returns the name of the keyspace if the request needs a replica of it.
     pub fn needed_replica(&self) -> Option<&str> {
         match self {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use storage::machine::PermitKind;
 
-/// The old path of these routes, which nodes of every version serve.
-pub const PATH: &str = "/v1/absence";
+/// The path of the permits. A node's own is at this path followed by `/NODE`.
+pub const PATH: &str = "/v1/maintenance";
 
 /// The time within which a node responds to a request for a permit.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -19,9 +19,9 @@ pub struct PermitRequest {
     pub node: String,
     /// How long the node may be down, in seconds.
     pub seconds: u64,
-    /// Whether to grant the permit even if a log needs the node. Also accepted as `force`.
-    #[serde(default, alias = "force")]
-    pub anyway: bool,
+    /// Whether to grant the permit even if a log needs the node.
+    #[serde(default, alias = "anyway")]
+    pub force: bool,
     /// Whether the node will stop without renewing the permit first.
     #[serde(default)]
     pub taken: bool,

@@ -1,7 +1,7 @@
-//! Tests that the command lines of earlier versions still work, and that the help uses only valid, current names.
+//! Tests that the commands and flags of the last release still work, and that the help uses only valid, current names.
 
 use clap::error::ErrorKind;
-use clap::{Arg, CommandFactory, Parser};
+use clap::{CommandFactory, Parser};
 
 use crate::CommandLine;
 use crate::reference::all_commands;
@@ -29,54 +29,19 @@ fn parse(line: &str) -> Result<CommandLine, clap::Error> {
     CommandLine::try_parse_from(split_words(line))
 }
 
-fn has_long_name(arg: &Arg, name: &str) -> bool {
-    arg.get_long() == Some(name) || arg.get_all_aliases().unwrap_or_default().contains(&name)
-}
-
 #[test]
-fn every_command_line_of_0_2_0_still_parses() {
-    let mut failures = Vec::new();
-    for entry in entries(include_str!("../fixtures/command-lines-0.2.0.txt")) {
-        let fragment = entry.strip_prefix("? ");
-        let Err(error) = parse(fragment.unwrap_or(entry)) else {
-            continue;
-        };
-        let is_expected = match error.kind() {
-            ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => true,
-            ErrorKind::MissingRequiredArgument
-            | ErrorKind::MissingSubcommand
-            | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => fragment.is_some(),
-            _ => false,
-        };
-        if !is_expected {
-            failures.push(format!("{entry}\n{error}"));
-        }
-    }
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
-}
-
-#[test]
-fn every_subcommand_and_flag_of_0_2_0_still_exists() {
-    assert_all_exist(include_str!("../fixtures/flags-0.2.0.txt"));
-}
-
-#[test]
-fn every_subcommand_and_flag_of_0_6_0_still_exists() {
-    assert_all_exist(include_str!("../fixtures/flags-0.6.0.txt"));
-}
-
-fn assert_all_exist(fixture: &str) {
+fn every_subcommand_and_flag_of_0_7_0_still_exists() {
     let mut root = CommandLine::command();
     root.build();
     let (mut path, mut command) = ("synod", &root);
-    for entry in entries(fixture) {
+    for entry in entries(include_str!("../fixtures/flags-0.7.0.txt")) {
         let mut words = entry.split_whitespace();
         let Some(long) = words.next().and_then(|word| word.strip_prefix("--")) else {
             let found = words.try_fold(&root, |parent, name| parent.find_subcommand(name));
             (path, command) = (entry, found.unwrap_or_else(|| panic!("{entry} is gone")));
             continue;
         };
-        let arg = command.get_arguments().find(|arg| has_long_name(arg, long));
+        let arg = command.get_arguments().find(|arg| arg.get_long() == Some(long));
         let arg = arg.unwrap_or_else(|| panic!("{path} --{long} is gone"));
         let properties: Vec<&str> = words.collect();
         assert_eq!(
@@ -145,6 +110,7 @@ fn old_names_mean_the_same_as_new_names() {
             "recover --inspect d --settings s --to f",
             "recover --inspect d --settings s --out f",
         ),
+        ("snapshot save f --recipients KEY", "snapshot save f --recipient KEY"),
         ("top --for 1s", "top --duration 1s"),
         (
             "maintenance request n1 --for 1m",

@@ -43,6 +43,6 @@ mod tests {
             assert!(own.contains(&name.into()), "{name}");
         }
         // Both the node and the commands read this variable.
-        assert!(is_setting("SYNOD_OPERATORS_TOKEN_FILE") && !is_setting("SYNOD_ENDPOINT"));
+        assert!(is_setting("SYNOD_ADMIN_TOKEN_FILE") && !is_setting("SYNOD_ENDPOINT"));
     }
 }

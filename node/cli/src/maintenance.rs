@@ -14,9 +14,8 @@ use settings::parse_duration;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use crate::PrintFormat;
 use crate::node_names::NodeNames;
-use crate::output::{exit_code, is_json, print_json, print_result, print_step_with, set_format};
+use crate::output::{exit_code, is_json, print_json, print_result, print_step_with};
 
 /// Lists the nodes in maintenance, or requests or ends a maintenance permit
 ///
@@ -40,9 +39,6 @@ Exit codes: 0 success; 1 the request was rejected, or no node responded."
 pub(super) struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
-    /// Same as `--output json`
-    #[arg(long, hide = true)]
-    json: bool,
     #[command(flatten)]
     admin: Endpoints,
 }
@@ -86,9 +82,6 @@ fn parse_node_name(text: &str) -> Result<String> {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    if arguments.json {
-        set_format(PrintFormat::Json);
-    }
     let done = match &arguments.command {
         None => list(arguments),
         Some(Command::Request { duration, force, about }) => request_permit(about, *duration, *force),
@@ -130,7 +123,7 @@ fn request_permit(about: &NodeArgs, time: Duration, force: bool) -> Result<()> {
     let asked = PermitRequest {
         node: about.node.clone(),
         seconds: time.as_secs(),
-        anyway: force,
+        force,
         taken: false,
     };
     let response = AdminClient::new(&about.admin, &about.credentials).send(&calls::request_permit(&asked))?;

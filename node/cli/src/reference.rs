@@ -50,8 +50,7 @@ const INTRODUCTION: &str = "\
 
 `synod COMMAND --help` prints the same information. Results go to standard output, and errors to standard
 error. Unless stated otherwise, the exit code is 0 for success and 2 for invalid usage. A flag
-overrides its environment variable. The names of earlier versions still work as aliases. Arguments are listed in order: `<NAME>` is
-required, and `[NAME]` optional.
+overrides its environment variable. Arguments are listed in order: `<NAME>` is required, and `[NAME]` optional.
 
 A duration is one or more numbers with units: `1.5s`, `1h30m`, `2w`, `'10 minutes'`. The units are `ns`, `us`, `ms`, `s`,
 `m`, `h`, `d` and `w`.
@@ -124,9 +123,6 @@ fn format_option(arg: &Arg) -> String {
         let names: Vec<String> = values.iter().map(|value| format!("`{}`", value.get_name())).collect();
         description += &format!(" Values: {}.", names.join(", "));
     }
-    for alias in arg.get_all_aliases().unwrap_or_default() {
-        description += &format!(" Alias: `--{alias}`.");
-    }
     description.extend(default.map(|value| format!(" Default: {value}.")));
     description.extend(variable.map(|name| format!(" Environment: `{name}`.")));
     format!("- {}: {description}\n", flag(arg))
@@ -195,9 +191,6 @@ fn format_command(name: &str, command: &Command, groups: &[OptionGroup]) -> Stri
     let mut text = format!("\n{level} {name}\n");
     for paragraph in about.map(ToString::to_string).unwrap_or_default().split("\n\n") {
         text += &format!("\n{}.\n", paragraph.trim_end_matches('.'));
-    }
-    for alias in command.get_all_aliases() {
-        text += &format!("\nAlias: `{alias}`.\n");
     }
     let usage = command.clone().render_usage().to_string();
     for line in usage.trim_start_matches("Usage:").lines().map(str::trim) {

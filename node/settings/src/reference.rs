@@ -1,13 +1,12 @@
 //! Generates `docs/reference/settings.md` from the comments in `deploy/synod.toml`.
 //!
-//! The comment directly above a key or a table header describes it. The lines `Default: …` and `Old name: …` in such a comment
-//! are formatted separately. Without `Default:`, a commented-out key shows its default, and an active key is required.
+//! The comment directly above a key or a table header describes it. A line `Default: …` in such a comment is formatted
+//! separately. Without it, a commented-out key shows its default, and an active key is required.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::aliases::old_name;
-use super::keys::{SCALAR_KEYS, variable};
+use super::keys::SCALAR_KEYS;
 
 const SAMPLE: &str = include_str!("../../../deploy/synod.toml");
 const PAGE: &str = "docs/reference/settings.md";
@@ -23,7 +22,6 @@ struct Section {
 struct Setting {
     key: String,
     default: String,
-    old_name: Option<&'static str>,
     description: String,
 }
 
@@ -89,7 +87,6 @@ fn parse_sample() -> Vec<Section> {
                     "none" => "optional".to_owned(),
                     _ => format!("default `{}`", default.replace(" or ", "` or `")),
                 },
-                old_name: take_label(&mut comment, "Old name: "),
                 description: to_markdown(&std::mem::take(&mut comment), "<br><br>"),
             });
         } else {
@@ -100,13 +97,7 @@ fn parse_sample() -> Vec<Section> {
 }
 
 fn format_setting(setting: &Setting) -> String {
-    let mut item = format!("- **`{}`** ({}): {}", setting.key, setting.default, setting.description);
-    item.extend(
-        setting
-            .old_name
-            .map(|old| format!(" Old name: `{old}`, `{}`.", variable(old))),
-    );
-    item
+    format!("- **`{}`** ({}): {}", setting.key, setting.default, setting.description)
 }
 
 fn render(sections: &[Section]) -> String {
@@ -129,7 +120,7 @@ fn render(sections: &[Section]) -> String {
 }
 
 #[test]
-fn the_sample_documents_every_key_and_old_name() {
+fn the_sample_documents_every_key() {
     let sections = parse_sample();
     let settings = || sections.iter().flat_map(|section| &section.settings);
     let documented: BTreeSet<&str> = settings().map(|setting| setting.key.as_str()).collect();
@@ -141,7 +132,6 @@ fn the_sample_documents_every_key_and_old_name() {
             .collect::<BTreeSet<_>>()
     );
     for setting in settings() {
-        assert_eq!(setting.old_name, old_name(&setting.key), "{}", setting.key);
         assert!(!setting.description.is_empty(), "{} has no description", setting.key);
     }
 }

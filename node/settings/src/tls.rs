@@ -173,7 +173,7 @@ mod tests {
     use crate::{Settings, SettingsLayers};
 
     const NODE: &str = "cluster = \"c\"\nnode = 1\ndata_dir = \"data\"\nsystem = \"majority\"\n\
-        certificates = { authority = \"ca\", certificate = \"c\", key = \"k\" }\n\
+        certificates = { ca_file = \"ca\", cert_file = \"c\", key_file = \"k\" }\n\
         member = [{ node = 1, name = \"a\", region = \"r\", address = \"127.0.0.1:7401\" }]\n";
 
     fn resolved(table: &str) -> Result<Option<PortTlsSettings>, String> {

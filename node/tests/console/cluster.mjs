@@ -66,7 +66,7 @@ export class Demo {
 
   /** Runs a command line of `synod` against the first node. */
   run(line) {
-    execFileSync(process.env.SYNOD, [...line.split(" ").slice(1), "--endpoint", `127.0.0.1:${this.nodes[0].http}`], { timeout: TIMEOUT });
+    execFileSync(process.env.SYNOD, [...line.split(" ").slice(1), "--endpoints", `127.0.0.1:${this.nodes[0].http}`], { timeout: TIMEOUT });
   }
 
   /** Kills one node, as a machine that fails. */
@@ -116,10 +116,10 @@ clients = "127.0.0.1:${clients}"
 http = "127.0.0.1:${http}"
 keyspaces = "orders=127.0.0.1:${orders}"
 [certificates]
-authority = ${certificate("ca.pem")}
-certificate = ${certificate("node-1.pem")}
-key = ${certificate("node-1.key")}
-[operators]
+ca_file = ${certificate("ca.pem")}
+cert_file = ${certificate("node-1.pem")}
+key_file = ${certificate("node-1.key")}
+[admin]
 token_file = "token"
 [[member]]
 node = 1
@@ -135,7 +135,7 @@ address = "127.0.0.1:${peers}"
     clients, orders, stop,
     page: `http://127.0.0.1:${http}/console/`,
     createOrders() {
-      const line = ["keyspace", "create", "orders", "--home", "us-east-1", "--endpoint", `127.0.0.1:${http}`, "--token-file", join(folder, "token")];
+      const line = ["keyspace", "create", "orders", "--home", "us-east-1", "--endpoints", `127.0.0.1:${http}`, "--token-file", join(folder, "token")];
       execFileSync(process.env.SYNOD, line, { timeout: TIMEOUT });
     },
     /** Starts it again, with an archive that cannot be written because a file is in its way. */

@@ -5,14 +5,14 @@ use crate::support::{Cluster, run_synod};
 
 #[tokio::test]
 async fn changes_need_the_admin_token_and_reads_do_not() {
-    let settings = "[operators]\ntoken_file = \"token\"\n";
+    let settings = "[admin]\ntoken_file = \"token\"\n";
     let mut cluster = Cluster::prepare_with(1, "majority", &[], settings);
     let token = cluster.directory.path().join("token");
     std::fs::write(&token, "short").expect("written");
     cluster.members[0].start(true);
     let (code, reason) = cluster.members[0].await_exit().await;
     assert_eq!(code, Some(2), "{reason}");
-    assert!(cluster.logs().contains("operators.token_file"), "{}", cluster.logs());
+    assert!(cluster.logs().contains("admin.token_file"), "{}", cluster.logs());
     std::fs::write(&token, "the word of the day, renewed now and then".replace(' ', "-")).expect("written");
     cluster.bootstrap().await;
 

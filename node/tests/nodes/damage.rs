@@ -241,7 +241,10 @@ async fn start_errors_other_than_corruption_name_their_cause_and_remedy() {
     for (arguments, remedy) in [
         (["--set", &busy], "choose another port"),
         (["--data-dir", &file], "specify a directory"),
-        (["--set", &format!("certificates.key={file}")], "under [certificates]"),
+        (
+            ["--set", &format!("certificates.key_file={file}")],
+            "under [certificates]",
+        ),
     ] {
         let message = start_error(member, &arguments).await;
         assert!(message.contains(remedy), "{message}");

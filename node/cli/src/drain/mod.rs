@@ -258,8 +258,8 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let (file, token) = (directory.path().join("synod.toml"), directory.path().join("token"));
         let text = "cluster = \"c\"\nnode = 1\ndata_dir = \"data\"\nsystem = \"majority\"\n\
-            listen = { http = \"0.0.0.0:9480\" }\noperators = { token_file = \"token\" }\n\
-            certificates = { authority = \"ca\", certificate = \"c\", key = \"k\" }\n\
+            listen = { http = \"0.0.0.0:9480\" }\nadmin = { token_file = \"token\" }\n\
+            certificates = { ca_file = \"ca\", cert_file = \"c\", key_file = \"k\" }\n\
             member = [{ node = 1, name = \"a\", region = \"r\", address = \"127.0.0.1:7401\" }]\n";
         std::fs::write(&file, text).expect("written");
         assert!(load_settings(&file).is_none(), "there is no token");

@@ -135,7 +135,7 @@ impl DrainingNode<'_> {
         let asked = PermitRequest {
             node: status.node.to_string(),
             seconds: self.permit_duration(&status).as_secs(),
-            anyway: kind == PermitKind::Forced,
+            force: kind == PermitKind::Forced,
             taken: kind == PermitKind::Taken,
         };
         let json = serde_json::to_string(&asked)?;

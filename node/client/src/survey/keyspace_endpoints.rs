@@ -95,18 +95,18 @@ mod tests {
         let named = endpoints(&["--endpoints", both, "--keyspace", "orders"]);
         assert_eq!(named.expect("valid"), ["a:1/keyspaces/orders", "b:2/keyspaces/orders"]);
         assert_eq!(
-            endpoints(&["--endpoint", both]).expect("valid"),
+            endpoints(&["--endpoints", both]).expect("valid"),
             ["a:1", "b:2/keyspaces/orders"]
         );
         assert_eq!(
-            endpoints(&["--endpoint", "a:1", "--keyspace", "default"]).expect("valid"),
+            endpoints(&["--endpoints", "a:1", "--keyspace", "default"]).expect("valid"),
             ["a:1"]
         );
         assert!(
             endpoints(&["--keyspace", "or ders"]).is_err(),
             "no keyspace has such a name"
         );
-        let two = endpoints(&["--endpoint", both, "--keyspace", "billing"]).expect_err("two names");
+        let two = endpoints(&["--endpoints", both, "--keyspace", "billing"]).expect_err("two names");
         assert!(
             two.to_string().contains("b:2/keyspaces/orders names another keyspace"),
             "{two}"

@@ -58,7 +58,7 @@ async fn request_permit(
     if !(1..=MAX_PERMIT_SECONDS).contains(&seconds) {
         return Err(PermitError::InvalidDuration(seconds));
     }
-    let kind = match (request.anyway, request.taken) {
+    let kind = match (request.force, request.taken) {
         (true, _) => PermitKind::Forced,
         (false, true) => PermitKind::Taken,
         (false, false) => PermitKind::Granted,

@@ -55,8 +55,7 @@ async fn a_slow_request_is_logged_with_the_node_and_the_disk_that_it_waited_for(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_administrator_changes_the_log_level_of_a_running_node() {
-    let settings =
-        format!("{JSON_LOG}level = \"error\"\nslow_request = \"1ms\"\n\n[operators]\ntoken_file = \"token\"\n");
+    let settings = format!("{JSON_LOG}level = \"error\"\nslow_request = \"1ms\"\n\n[admin]\ntoken_file = \"token\"\n");
     let mut cluster = Cluster::prepare_with(1, "majority", &[], &settings);
     std::fs::write(cluster.directory.path().join("token"), "the-administrators-token").expect("written");
     cluster.members[0].arguments = ["--set", "sync_delay=2ms"].map(str::to_owned).into();

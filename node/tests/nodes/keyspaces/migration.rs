@@ -113,7 +113,7 @@ async fn alarm(etcd: &Channel, action: AlarmAction, member_id: u64) {
 /// Waits until the mirror has reached this revision, and a comparison has found all keys equal.
 async fn await_mirror(cluster: &Cluster, name: &str, revision: i64) -> Mirror {
     retry_until_ok(cluster, async || {
-        let page = cluster.members[0].get(&format!("/keyspaces/{name}/v1/copy")).await;
+        let page = cluster.members[0].get(&format!("/keyspaces/{name}/v1/migration")).await;
         let page = page.unwrap_or_default();
         let copied = serde_json::from_str::<ImportInfo>(&page)
             .ok()

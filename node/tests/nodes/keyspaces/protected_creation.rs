@@ -21,7 +21,7 @@ async fn begin_import(cluster: &Cluster, source: u64) {
     let (revision, compacted) = (1, -1);
     let step = CopyStep::Begin { revision, compacted };
     let request = StepRequest::of(CopyChange { source, step });
-    post(cluster, "/keyspaces/orders/v1/copy", &request, "\"open\":false").await;
+    post(cluster, "/keyspaces/orders/v1/migration", &request, "\"open\":false").await;
 }
 
 /// Tries to write to `orders` without credentials, until the node asks for them.

@@ -131,7 +131,7 @@ async fn restore_partly(cluster: &Cluster, file: &Path, name: &str) {
         });
         post(
             cluster,
-            &format!("/keyspaces/{name}/v1/copy"),
+            &format!("/keyspaces/{name}/v1/migration"),
             &proposed,
             "\"open\":false",
         )
@@ -294,7 +294,7 @@ async fn a_local_process_cannot_bypass_authentication() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_administrator_saves_all_keyspaces_and_restores_backups_of_every_origin() {
-    let cluster = start(1, "[operators]\ntoken_file = \"token\"\n").await;
+    let cluster = start(1, "[admin]\ntoken_file = \"token\"\n").await;
     let (member, directory) = (&cluster.members[0], cluster.directory.path());
     let run =
         async |line: &str| json_output(&synod(&cluster, &words(&format!("{line} --token-file token -o json"))).await);
