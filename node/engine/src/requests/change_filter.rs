@@ -48,23 +48,31 @@ impl ChangeFilter {
         let Some(newest) = status.active_configurations().pop() else {
             return Err(RequestError::Refused(RejectionReason::NoLeader));
         };
-        let verdict = || (self.0)(&newest, next).map_or(Ok(()), |node| Err(RequestError::OutsidePlacement(node)));
-        verdict()?;
+
+        self.check_placement(&newest, next)?;
         let is_new = |member: &Member| newest.index_of(member.node, member.incarnation).is_none();
         if !next.members().iter().any(is_new) {
             return Ok(());
         }
+
+        // This node lacks the configuration that the change follows, so it may lack the placement of that time too.
         if newest.epoch().0 + 1 < next.epoch().0 {
-            let newest = newest.epoch();
-            return Err(RequestError::Refused(RejectionReason::Change(ChangeRejection::Epoch {
-                newest,
-            })));
+            let rejection = ChangeRejection::Epoch { newest: newest.epoch() };
+            return Err(RequestError::Refused(RejectionReason::Change(rejection)));
         }
+
         // A read barrier would not do: with local reads, it can end before a slot that this node knows to be chosen.
-        let applied = tokio::time::timeout(timeout, log.wait_for_status(|later| later.digest_slot >= status.chosen));
-        applied
-            .await
-            .map_err(|_| RequestError::Refused(RejectionReason::Overloaded))?;
-        verdict()
+        let applied = log.wait_for_status(|later| later.digest_slot >= status.chosen);
+        if tokio::time::timeout(timeout, applied).await.is_err() {
+            return Err(RequestError::Refused(RejectionReason::Overloaded));
+        }
+        self.check_placement(&newest, next)
+    }
+
+    fn check_placement(&self, newest: &Configuration, next: &Configuration) -> Result<(), RequestError> {
+        match (self.0)(newest, next) {
+            Some(node) => Err(RequestError::OutsidePlacement(node)),
+            None => Ok(()),
+        }
     }
 }

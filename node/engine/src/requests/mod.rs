@@ -7,13 +7,8 @@
 //!                                       ▲────── driver (refusals) ◀───┘
 //! ```
 //!
-//! Numbering a request, registering its waiter and queueing its input happen under one lock. So commands reach the core
-//! in the order of their numbers, without gaps (X1). If the queue is full, the request is rejected at once. If a client
-//! disconnects, the future and its waiter are dropped. The command is then not sent again (X6), but may still be
-//! executed.
-//!
-//! Installing a snapshot starts a new core with a new inbox. Requests that arrive in between wait for the new inbox,
-//! and idempotent requests are resubmitted to it.
+//! If a client disconnects, the future and its waiter are dropped. The command is then not sent again (X6), but may
+//! still be executed.
 //!
 //! Commands are not retried here. The core sends a command to each new leader until its deadline; after an unknown
 //! outcome, the client must decide.
@@ -26,6 +21,7 @@ mod error;
 mod readiness;
 mod removals;
 mod request;
+mod submission;
 mod transfer;
 mod waiters;
 
@@ -35,12 +31,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use paxos::effect::Input;
-use paxos::{Outcome, RejectionReason, RequestId, RiskWaivers, Slot, Time, UnknownOutcome};
+use paxos::{RiskWaivers, Slot};
 use quorum::{Configuration, Epoch};
 use storage::machine::DeferredReads;
 use storage::machine::reply::CommandResult;
 use tokio::sync::{Semaphore, mpsc, watch};
-use tokio::time::{Instant, timeout_at};
 
 use assessor::AssessorLink;
 pub use assessor::{AssessedChange, AssessmentFuture, ChangeAssessor, LockFuture, ReleaseFuture};
@@ -49,19 +44,15 @@ pub use change_lock::{ChangeLock, ConfirmedLock};
 pub use error::RequestError;
 pub(crate) use readiness::decode_vote_check;
 use removals::RemovalRecorder;
-use request::{CoreRequest, LeaderQuery, ProposeRequest, ReadBarrier, ReconfigureRequest};
+use request::{LeaderQuery, ProposeRequest, ReadBarrier, ReconfigureRequest};
+use submission::SubmitQueue;
 pub use transfer::TransferError;
-use waiters::PendingRequest;
 pub use waiters::{CoreResponse, PendingRequests};
 
 use base::clock::Clock;
 use status::NodeStatus;
 
 use crate::usage::traffic::TrafficSampler;
-
-/// How long a request keeps waiting after the core's deadline. This gives the core time to report its own error, which
-/// is more precise than a timeout.
-const DEADLINE_GRACE: Duration = Duration::from_millis(75);
 
 /// The handle through which the API submits requests to a log. Cheap to clone.
 #[derive(Clone)]
@@ -84,59 +75,6 @@ struct RequestHandleInner {
     removal_recorder: OnceLock<RemovalRecorder>,
     assessor: OnceLock<AssessorLink>,
     traffic: Arc<TrafficSampler>,
-}
-
-/// Everything that is needed to queue an input. One lock protects it all, so that inputs are queued in the order of
-/// their sequence numbers.
-struct SubmitQueue {
-    numbers: SequenceNumbers,
-    inputs: mpsc::Sender<Input>,
-    waiters: Arc<PendingRequests>,
-}
-
-impl SubmitQueue {
-    /// Creates a submission queue and the inbox that it feeds.
-    fn to_inbox(capacity: usize, status: watch::Sender<Arc<NodeStatus>>) -> (SubmitQueue, RequestInbox) {
-        let (sender, inputs) = mpsc::channel(capacity);
-        let waiters = Arc::new(PendingRequests::default());
-        let gate = SubmitQueue {
-            numbers: SequenceNumbers::default(),
-            inputs: sender,
-            waiters: waiters.clone(),
-        };
-        let inbox = RequestInbox {
-            inputs,
-            waiters,
-            status,
-        };
-        (gate, inbox)
-    }
-}
-
-/// The last sequence numbers of commands and of other requests, which are numbered separately.
-#[derive(Default)]
-struct SequenceNumbers {
-    commands: u64,
-    next_other: u64,
-}
-
-impl SequenceNumbers {
-    fn next_command(&mut self) -> RequestId {
-        self.commands += 1;
-        RequestId(self.commands)
-    }
-
-    fn next_other(&mut self) -> RequestId {
-        self.next_other += 1;
-        RequestId::non_command(self.next_other)
-    }
-}
-
-/// The deadline of a request, expressed both on the core's clock and on tokio's clock for the waiting client.
-#[derive(Copy, Clone)]
-struct RequestDeadlines {
-    core: Time,
-    client: Instant,
 }
 
 /// A configuration change that was chosen and is valid, so that it will take effect.
@@ -186,6 +124,8 @@ impl RequestHandle {
     #[must_use]
     pub fn open_inbox(&self) -> RequestInbox {
         let (queue, inbox) = SubmitQueue::to_inbox(self.shared.capacity, self.shared.status.clone());
+
+        // The queue is replaced first, because the signal makes the waiting requests try it.
         *self.shared.queue.lock() = queue;
         self.shared.open.send_replace(true);
         inbox
@@ -200,6 +140,7 @@ impl RequestHandle {
 
     /// Fails all pending and future requests with [`RequestError::Stopping`].
     pub fn close(&self) {
+        // The signal comes first, so that the idempotent requests that fail here are not resubmitted.
         self.shared.open.send_replace(false);
         self.shared.queue.lock().waiters.close();
     }
@@ -210,13 +151,13 @@ impl RequestHandle {
     /// After [`RequestError::Refused`] the command was certainly not executed. After [`RequestError::Unknown`] or
     /// [`RequestError::Stopping`] it may have been.
     pub async fn propose(&self, command: Bytes, timeout: Duration) -> Result<CommandResult, RequestError> {
-        let (applied, _) = self
-            .call(ProposeRequest::<false>(command), self.deadlines(timeout))
-            .await?;
+        let request = ProposeRequest::<false>(command);
+        let (applied, _) = self.call(request, self.deadlines(timeout)).await?;
         Ok(applied)
     }
 
     /// Like [`RequestHandle::propose`] for a validated command, but leaves reading the keys of the reply to the caller.
+    /// So a large reply does not delay the applier (X5).
     ///
     /// # Errors
     /// As [`RequestHandle::propose`].
@@ -225,14 +166,14 @@ impl RequestHandle {
         command: Bytes,
         timeout: Duration,
     ) -> Result<(CommandResult, Option<Box<DeferredReads>>), RequestError> {
-        self.call(ProposeRequest::<true>(command), self.deadlines(timeout))
-            .await
+        let request = ProposeRequest::<true>(command);
+        self.call(request, self.deadlines(timeout)).await
     }
 
     /// Waits until this node's state includes every write that was acknowledged before this call.
     ///
     /// # Errors
-    /// As [`RequestHandle::propose`]; a read has no effect, so the difference between refused and unknown does not matter.
+    /// As [`RequestHandle::propose`]; a read has no effect, so a refusal and an unknown outcome mean the same.
     pub async fn read_barrier(&self, timeout: Duration) -> Result<Slot, RequestError> {
         self.call_idempotent(ReadBarrier, self.deadlines(timeout)).await
     }
@@ -293,258 +234,7 @@ impl RequestHandle {
         let early = self.shared.capacity - self.shared.early.available_permits();
         self.shared.queue.lock().waiters.len() + early
     }
-
-    /// Returns the deadlines of a request that starts now.
-    fn deadlines(&self, timeout: Duration) -> RequestDeadlines {
-        RequestDeadlines {
-            core: self.shared.clock.now() + timeout,
-            client: Instant::now() + timeout,
-        }
-    }
-
-    /// Sends a request to the core, and waits for the response.
-    async fn call<R: CoreRequest>(&self, request: R, deadlines: RequestDeadlines) -> Result<R::Answer, RequestError> {
-        let waiter = self.submit(request, deadlines).await?;
-        wait::<R>(waiter, deadlines).await
-    }
-
-    /// Sends an idempotent request, and resends it to each new core until one responds.
-    async fn call_idempotent<R: CoreRequest + Clone>(
-        &self,
-        request: R,
-        deadlines: RequestDeadlines,
-    ) -> Result<R::Answer, RequestError> {
-        loop {
-            match self.call(request.clone(), deadlines).await {
-                Err(RequestError::Stopping) if *self.shared.open.borrow() => {}
-                answer => return answer,
-            }
-        }
-    }
-
-    /// Queues a request for the core. If the core is being replaced, waits for the new one.
-    async fn submit<R: CoreRequest>(
-        &self,
-        request: R,
-        deadlines: RequestDeadlines,
-    ) -> Result<PendingRequest, RequestError> {
-        match self.try_enqueue(request, deadlines) {
-            Ok(entered) => entered,
-            Err(request) => Box::pin(self.enqueue_later(request, deadlines)).await,
-        }
-    }
-
-    /// Queues a request. If there is no core, returns the request in `Err`.
-    fn try_enqueue<R: CoreRequest>(
-        &self,
-        request: R,
-        deadlines: RequestDeadlines,
-    ) -> Result<Result<PendingRequest, RequestError>, R> {
-        let mut queue = self.shared.queue.lock();
-        let SubmitQueue {
-            numbers,
-            inputs,
-            waiters,
-        } = &mut *queue;
-        let permit = match inputs.try_reserve() {
-            Ok(permit) => permit,
-            Err(mpsc::error::TrySendError::Full(())) => {
-                return Ok(Err(RequestError::Refused(RejectionReason::Overloaded)));
-            }
-            Err(mpsc::error::TrySendError::Closed(())) => return Err(request),
-        };
-        let id = R::NUMBER(numbers);
-        let waiter = PendingRequests::register(waiters, id, R::DEFERS_READS);
-        permit.send(request.input(id, deadlines.core));
-        Ok(Ok(waiter))
-    }
-
-    /// Waits for the next inbox, and queues the request there.
-    async fn enqueue_later<R: CoreRequest>(
-        &self,
-        mut request: R,
-        deadlines: RequestDeadlines,
-    ) -> Result<PendingRequest, RequestError> {
-        let place = self.shared.early.try_acquire();
-        let _place = place.map_err(|_full| RequestError::Refused(RejectionReason::Overloaded))?;
-        let mut open = self.shared.open.subscribe();
-        while *open.borrow_and_update() {
-            request = match self.try_enqueue(request, deadlines) {
-                Ok(entered) => return entered,
-                Err(request) => request,
-            };
-            if timeout_at(deadlines.client, open.changed()).await.is_err() {
-                return Err(RequestError::Refused(RejectionReason::NoLeader));
-            }
-        }
-        Err(RequestError::Stopping)
-    }
-}
-
-async fn wait<R: CoreRequest>(mut waiter: PendingRequest, until: RequestDeadlines) -> Result<R::Answer, RequestError> {
-    match timeout_at(until.client + DEADLINE_GRACE, waiter.answer()).await {
-        Ok(Some(CoreResponse::Outcome(Outcome::Refused(refusal)))) => Err(RequestError::Refused(refusal)),
-        Ok(Some(CoreResponse::Outcome(Outcome::Unknown(doubt)))) => Err(RequestError::Unknown(doubt)),
-        Ok(Some(answer)) => Ok(R::read(answer).expect("the core's response matches the request type")),
-        Ok(None) => Err(RequestError::Stopping),
-        Err(_elapsed) => Err(RequestError::Unknown(UnknownOutcome::TimedOut)),
-    }
 }
 
 #[cfg(test)]
-mod tests {
-    use storage::machine::reply::Reply;
-    use storage::machine::{PutReply, Revision};
-
-    use super::*;
-
-    const LONG_TIMEOUT: Duration = Duration::from_secs(60);
-
-    fn applied(revision: i64) -> CommandResult {
-        CommandResult {
-            revision: Revision(revision),
-            result: Ok(Reply::Put(PutReply::default())),
-        }
-    }
-
-    #[tokio::test]
-    async fn a_command_is_answered_when_it_is_applied() {
-        let (requests, mut inbox) = open(Clock::start(), 8, NodeStatus::default());
-        let call = tokio::spawn(async move { requests.propose(Bytes::from_static(b"x"), LONG_TIMEOUT).await });
-        let Some(Input::Propose { id, payload, .. }) = inbox.inputs.recv().await else {
-            panic!("no proposal")
-        };
-        assert_eq!((id, &payload[..]), (RequestId(1), &b"x"[..]));
-        inbox.waiters.applied(id, applied(7));
-        assert_eq!(call.await.expect("no panic"), Ok(applied(7)));
-        assert_eq!(inbox.waiters.len(), 0);
-    }
-
-    #[tokio::test]
-    async fn rejections_and_unknown_outcomes_reach_their_client() {
-        let (requests, mut inbox) = open(Clock::start(), 8, NodeStatus::default());
-        let read = tokio::spawn({
-            let requests = requests.clone();
-            async move { requests.read_barrier(LONG_TIMEOUT).await }
-        });
-        let Some(Input::Read { id, .. }) = inbox.inputs.recv().await else {
-            panic!("no read")
-        };
-        inbox.waiters.outcome(id, Outcome::Refused(RejectionReason::NoQuorum));
-        assert_eq!(
-            read.await.expect("no panic"),
-            Err(RequestError::Refused(RejectionReason::NoQuorum))
-        );
-        let put = tokio::spawn(async move { requests.propose(Bytes::new(), LONG_TIMEOUT).await });
-        let Some(Input::Propose { id, .. }) = inbox.inputs.recv().await else {
-            panic!("no proposal")
-        };
-        assert_eq!(id, RequestId(1), "reads are numbered separately");
-        inbox
-            .waiters
-            .outcome(id, Outcome::Unknown(UnknownOutcome::LeaderChanged));
-        assert_eq!(
-            put.await.expect("no panic"),
-            Err(RequestError::Unknown(UnknownOutcome::LeaderChanged))
-        );
-    }
-
-    #[tokio::test]
-    async fn a_full_queue_rejects_the_request_and_leaves_no_waiter() {
-        let (requests, mut inbox) = open(Clock::start(), 1, NodeStatus::default());
-        let mut first = Box::pin(requests.propose(Bytes::new(), LONG_TIMEOUT));
-        assert!(futures_pending(&mut first).await);
-        let second = requests.propose(Bytes::new(), LONG_TIMEOUT).await;
-        assert_eq!(second, Err(RequestError::Refused(RejectionReason::Overloaded)));
-        assert_eq!(inbox.waiters.len(), 1);
-        let Some(Input::Propose { id, .. }) = inbox.inputs.recv().await else {
-            panic!("no proposal")
-        };
-        inbox.waiters.applied(id, applied(2));
-        assert_eq!(first.await, Ok(applied(2)));
-    }
-
-    #[tokio::test]
-    async fn a_disconnected_client_leaves_no_waiter() {
-        let (requests, inbox) = open(Clock::start(), 8, NodeStatus::default());
-        let mut call = Box::pin(requests.propose(Bytes::new(), LONG_TIMEOUT));
-        assert!(futures_pending(&mut call).await);
-        assert_eq!(inbox.waiters.len(), 1);
-        drop(call);
-        assert_eq!(inbox.waiters.len(), 0);
-        assert_eq!(inbox.waiters.take_cancelled(), [RequestId(1)]);
-        // The command may still be applied, without a client.
-        inbox.waiters.applied(RequestId(1), applied(2));
-    }
-
-    #[tokio::test]
-    async fn a_stopping_node_answers_every_request() {
-        let (requests, inbox) = open(Clock::start(), 8, NodeStatus::default());
-        let mut call = Box::pin(requests.propose(Bytes::new(), LONG_TIMEOUT));
-        assert!(futures_pending(&mut call).await);
-        requests.close();
-        assert_eq!(call.await, Err(RequestError::Stopping));
-        assert_eq!(
-            requests.propose(Bytes::new(), LONG_TIMEOUT).await,
-            Err(RequestError::Stopping)
-        );
-        drop(inbox);
-        assert_eq!(requests.read_barrier(LONG_TIMEOUT).await, Err(RequestError::Stopping));
-    }
-
-    /// A node installs a snapshot, so one core stops and another starts.
-    #[tokio::test]
-    async fn a_request_between_two_cores_is_served_by_the_second() {
-        let (requests, mut first) = open(Clock::start(), 2, NodeStatus::default());
-        let mut read = Box::pin(requests.read_barrier(LONG_TIMEOUT));
-        let mut under_way = Box::pin(requests.propose(Bytes::new(), LONG_TIMEOUT));
-        assert!(futures_pending(&mut read).await && futures_pending(&mut under_way).await);
-        first.inputs.close();
-        let mut early = Box::pin(requests.propose(Bytes::new(), LONG_TIMEOUT));
-        assert!(futures_pending(&mut early).await);
-        let waiters = first.waiters.clone();
-        drop(first);
-        waiters.close();
-        assert_eq!(
-            under_way.await,
-            Err(RequestError::Stopping),
-            "it is unknown whether it was done"
-        );
-        assert!(futures_pending(&mut read).await, "the read is resubmitted");
-        let third = requests.propose(Bytes::new(), LONG_TIMEOUT).await;
-        assert_eq!(
-            third,
-            Err(RequestError::Refused(RejectionReason::Overloaded)),
-            "two wait already"
-        );
-        let late = Box::pin(requests.propose(Bytes::new(), Duration::ZERO));
-        drop(read);
-        assert_eq!(
-            late.await,
-            Err(RequestError::Refused(RejectionReason::NoLeader)),
-            "certainly not done"
-        );
-
-        let mut second = requests.open_inbox();
-        assert!(futures_pending(&mut early).await);
-        let Some(Input::Propose { id, .. }) = second.inputs.recv().await else {
-            panic!("no proposal")
-        };
-        assert_eq!(id, RequestId(1), "X1: each core has its own numbers");
-        second.waiters.applied(id, applied(2));
-        assert_eq!(early.await, Ok(applied(2)));
-    }
-
-    #[tokio::test]
-    async fn a_silent_core_does_not_hold_a_client_beyond_its_deadline() {
-        let (requests, inbox) = open(Clock::start(), 8, NodeStatus::default());
-        let answer = requests.propose(Bytes::new(), Duration::from_millis(1)).await;
-        assert_eq!(answer, Err(RequestError::Unknown(UnknownOutcome::TimedOut)));
-        assert_eq!(inbox.waiters.len(), 0);
-    }
-
-    /// Polls once; returns whether the future is still pending.
-    async fn futures_pending<F: Future + Unpin>(future: &mut F) -> bool {
-        std::future::poll_fn(|cx| std::task::Poll::Ready(std::pin::Pin::new(&mut *future).poll(cx).is_pending())).await
-    }
-}
+mod tests;

@@ -12,20 +12,20 @@ use super::RequestHandle;
 const VOTE_CHECK_TAG: &[u8] = b"m";
 
 impl RequestHandle {
-    /// Asks the leader which of `members` can vote now. Returns `None` if no leader responds.
+    /// V3: asks the leader which of `members` can vote now. Returns `None` if no leader responds.
     pub async fn query_voters(&self, members: &[NodeId], timeout: Duration) -> Option<BTreeSet<NodeId>> {
-        let told = members.iter().zip(self.send_vote_check(members, timeout).await?);
-        Some(told.filter_map(|(node, behind)| behind.map(|_| *node)).collect())
+        let lags = self.send_vote_check(members, timeout).await?;
+        let voters = members.iter().zip(lags).filter(|(_, lag)| lag.is_some());
+        Some(voters.map(|(node, _)| *node).collect())
     }
 
     async fn send_vote_check(&self, members: &[NodeId], timeout: Duration) -> Option<Vec<Option<u64>>> {
-        let question = serde_json::to_vec(members).expect("numbers are JSON");
-        let answer = self
-            .query_leader([VOTE_CHECK_TAG, &question].concat().into(), timeout)
-            .await
-            .ok()?;
-        let told: Vec<_> = serde_json::from_slice(&answer).ok()?;
-        (told.len() == members.len()).then_some(told)
+        let members_json = serde_json::to_vec(members).expect("numbers are JSON");
+        let question = [VOTE_CHECK_TAG, &members_json].concat();
+        let answer = self.query_leader(question.into(), timeout).await.ok()?;
+
+        let lags: Vec<_> = serde_json::from_slice(&answer).ok()?;
+        (lags.len() == members.len()).then_some(lags)
     }
 }
 

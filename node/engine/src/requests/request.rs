@@ -7,7 +7,8 @@ use quorum::{Configuration, NodeId};
 use storage::machine::DeferredReads;
 use storage::machine::reply::CommandResult;
 
-use super::{ConfigChange, CoreResponse, SequenceNumbers};
+use super::submission::SequenceNumbers;
+use super::{ConfigChange, CoreResponse};
 
 /// A request to the core.
 pub(super) trait CoreRequest: Sized {

@@ -48,21 +48,21 @@ impl PendingRequests {
     /// Registers a request. If the table is closed, the waiter fails at once.
     pub(super) fn register(waiters: &Arc<PendingRequests>, id: RequestId, defers_reads: bool) -> PendingRequest {
         let (sender, receiver) = oneshot::channel();
-        let mut shard = waiters.shard(id);
+        let waiter = Waiter {
+            sender,
+            defers_reads,
+            reads: None,
+        };
+
         // Read the flag under the shard's lock. `close` sets the flag before it takes that lock, so either this code
         // sees the flag or `close` sees the new entry.
+        let mut shard = waiters.shard(id);
         if !waiters.closed.load(Ordering::SeqCst) {
-            let earlier = shard.insert(
-                id,
-                Waiter {
-                    sender,
-                    defers_reads,
-                    reads: None,
-                },
-            );
+            let earlier = shard.insert(id, waiter);
             assert!(earlier.is_none(), "request {} is registered twice", id.0);
         }
         drop(shard);
+
         PendingRequest {
             id,
             receiver,
@@ -170,7 +170,13 @@ impl PendingRequest {
 
 impl Drop for PendingRequest {
     fn drop(&mut self) {
-        if !self.answered && self.waiters.shard(self.id).remove(&self.id).is_some() {
+        if self.answered {
+            return;
+        }
+
+        // X6: if the entry is still there, the core may still have the request, and must stop sending it.
+        let was_waiting = self.waiters.shard(self.id).remove(&self.id).is_some();
+        if was_waiting {
             self.waiters.cancelled.lock().push(self.id);
             self.waiters.has_cancelled.notify_one();
         }
