@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 
 use base::reserved_thread::ReservedThread;
 use paxos::effect::Input;
-use paxos::{Entry, MemberId, RequestId, Time};
+use paxos::{Entry, MemberId, RequestId, Slot, Time};
 use storage::journal::AppliedMark;
 use storage::machine::{ApplyError, KvError, StateMachine};
 use storage::tables::Tables;
@@ -27,7 +27,8 @@ const MAX_ENTRIES: usize = 64;
 
 /// The driver's handle to the applier.
 pub struct Applier {
-    last_queued: paxos::Slot,
+    /// The slot of the last queued entry, or zero before the first.
+    last_queued: Slot,
     batch: ApplyBatch,
     entries: Sender<Vec<Entry>>,
     thread: JoinHandle<()>,
@@ -80,6 +81,7 @@ impl Applier {
             reason = "the driver must never wait here; the core's window and its limit of bytes in memory are the bound"
         )]
         let (sender, entries) = channel();
+
         machine.defer_reads(waiters.clone());
         let work = ApplierThread {
             machine,
@@ -92,9 +94,10 @@ impl Applier {
             core,
             failed: Box::new(failed),
         };
+
         let span = Span::current();
         Applier {
-            last_queued: paxos::Slot::ZERO,
+            last_queued: Slot::ZERO,
             batch: ApplyBatch::default(),
             entries: sender,
             thread: thread.run(move || span.in_scope(|| work.run())),
@@ -103,6 +106,14 @@ impl Applier {
 
     /// Queues the next chosen entry for [`Applier::submit`].
     pub(super) fn push(&mut self, entry: Entry) {
+        // C2: entries are applied in order, each once. A snapshot skips slots, but starts a new applier.
+        let last = self.last_queued;
+        assert!(
+            last == Slot::ZERO || entry.slot == last.next(),
+            "slot {} is queued for the applier after slot {last}",
+            entry.slot
+        );
+
         self.last_queued = entry.slot;
         self.batch.push(entry);
     }
@@ -122,7 +133,7 @@ impl Applier {
     }
 
     /// Returns the slot of the last entry that was queued.
-    pub(super) fn last_queued(&self) -> paxos::Slot {
+    pub(super) fn last_queued(&self) -> Slot {
         self.last_queued
     }
 
@@ -136,7 +147,8 @@ impl Applier {
 
 impl<T: Tables> ApplierThread<T> {
     fn run(mut self) {
-        let (mut waiting, mut batch) = (VecDeque::new(), Vec::with_capacity(MAX_ENTRIES));
+        let mut waiting = VecDeque::new();
+        let mut batch = Vec::with_capacity(MAX_ENTRIES);
         loop {
             if waiting.is_empty() {
                 let Ok(entries) = self.entries.recv() else { return };
@@ -147,36 +159,51 @@ impl<T: Tables> ApplierThread<T> {
             let Some(last) = batch.last().map(|entry| entry.slot) else {
                 continue;
             };
-            // The error can be ignored: a disk that fails this write will also fail a journal write, which stops the
-            // node. Until then, the old mark is still a valid lower bound on the applied slot.
-            let _ = self.mark.as_mut().map(|mark| mark.raise(last));
-            let (node, boot, waiters) = (self.me.node, self.boot, &self.waiters);
-            let mut late = Vec::new();
-            let applied = self.machine.apply_entries(
-                &batch,
-                |id| id.origin == node && id.boot == boot,
-                |id, applied| match (RequestId(id.sequence), &applied.result) {
-                    (id, Err(KvError::TooLate)) if waiters.is_waiting(id) => late.push((id, applied)),
-                    (id, _) => waiters.applied(id, applied),
-                },
-            );
-            batch.clear();
-            self.leases.apply_changes(&self.machine.take_lease_events());
-            if let Err(error) = applied {
-                (self.failed)(ApplierError::Failed(error));
-                return;
+
+            if let Some(mark) = &mut self.mark {
+                // The error can be ignored: a disk that fails this write will also fail a journal write, which stops
+                // the node. Until then, the old mark is still a valid lower bound on the applied slot.
+                let _ = mark.raise(last);
             }
-            // X1: a command fails with `TooLate` for one of two reasons. Either a newer process of this node exists, or
-            // the command was delayed until too many later commands had been applied. Only the first reason is fatal.
-            if !late.is_empty() && self.machine.newest_process(node) != boot {
-                (self.failed)(ApplierError::Superseded);
-                return;
+            if let Err(error) = self.apply(&mut batch) {
+                return (self.failed)(error);
             }
-            late.drain(..).for_each(|(id, applied)| waiters.applied(id, applied));
+
             if !send_blocking(&self.core, Input::Applied(last)) {
                 return;
             }
         }
+    }
+
+    /// Empties `batch` into the state machine, and responds to the clients of this process.
+    fn apply(&mut self, batch: &mut Vec<Entry>) -> Result<(), ApplierError> {
+        let mut late = Vec::new();
+        let result = self.machine.apply_entries(
+            batch.iter(),
+            // X1: every process numbers its requests from 1, so only the process number tells whose they are.
+            |id| id.origin == self.me.node && id.boot == self.boot,
+            |id, applied| {
+                let id = RequestId(id.sequence);
+                if matches!(applied.result, Err(KvError::TooLate)) && self.waiters.is_waiting(id) {
+                    late.push((id, applied));
+                } else {
+                    self.waiters.applied(id, applied);
+                }
+            },
+        );
+        batch.clear();
+        self.leases.apply_changes(&self.machine.take_lease_events());
+        result.map_err(ApplierError::Failed)?;
+
+        // X1: a command fails with `TooLate` for one of two reasons. Either a newer process of this node exists, or the
+        // command was delayed until too many later commands had been applied. Only the first reason is fatal.
+        if !late.is_empty() && self.machine.newest_process(self.me.node) != self.boot {
+            return Err(ApplierError::Superseded);
+        }
+        for (id, applied) in late {
+            self.waiters.applied(id, applied);
+        }
+        Ok(())
     }
 }
 
@@ -186,7 +213,7 @@ mod tests {
 
     use base::clock::Clock;
     use bytes::Bytes;
-    use paxos::{Batch, CommandId, Slot, Value};
+    use paxos::{Batch, CommandId, Value};
     use prometheus::Registry;
     use quorum::{Incarnation, NodeId};
     use status::NodeStatus;

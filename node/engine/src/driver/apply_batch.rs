@@ -1,8 +1,8 @@
 //! Collects chosen entries for which no client of this node waits.
 //!
 //! Applying one small entry costs less than waking the applier, and then the driver again. So during a long sequence of
-//! writes, a follower without requests and watches wakes its applier only once per [`INTERVAL`]. To the protocol, this is
-//! a slower applier. Only writes of keys are delayed, so a change of permissions takes effect at once.
+//! writes, a follower without requests and watches wakes its applier only once per [`INTERVAL`]. To the protocol, this
+//! is a slower applier. Only writes of keys are delayed, so a change of permissions takes effect at once.
 
 use std::time::Duration;
 
@@ -46,7 +46,10 @@ impl ApplyBatch {
 
     /// Returns the entries, unless they can wait. `is_awaited` returns whether a client may be waiting for them.
     pub(super) fn take_due(&mut self, now: Time, is_awaited: impl FnOnce() -> bool) -> Option<Vec<Entry>> {
-        let can_wait = now < self.deadline()?
+        let deadline = self.deadline()?;
+
+        // The cheap conditions come first: `is_awaited` takes locks, and the last one decodes commands.
+        let can_wait = now < deadline
             && self.sequence > MIN_SEQUENCE
             && self.entries.len() < MAX_ENTRIES
             && self.bytes < MAX_BYTES
@@ -56,10 +59,13 @@ impl ApplyBatch {
             self.checked = self.entries.len();
             return None;
         }
+
         if now.since(self.taken_at) > MAX_PAUSE {
             self.sequence = 0;
         }
-        (self.bytes, self.checked, self.taken_at) = (0, 0, now);
+        self.bytes = 0;
+        self.checked = 0;
+        self.taken_at = now;
         Some(std::mem::take(&mut self.entries))
     }
 }

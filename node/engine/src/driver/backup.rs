@@ -14,6 +14,7 @@ impl Driver {
     /// of the new entries (D6).
     pub(super) fn sample_backup_progress(&self) {
         let backup = &self.publisher.backup;
+
         // This is read before the progress, so that an import never seems to have finished at an earlier slot.
         let import = self.publisher.reader.copy_progress();
         let is_importing = import.map_or(self.publisher.fixed.restoring, |import| !import.open);
@@ -23,6 +24,7 @@ impl Driver {
         if let Some(adopted) = self.publisher.reader.placement() {
             backup.record_placement(adopted);
         }
+
         let limit = MAX_STALENESS + 2 * self.publisher.settings.timing.heartbeat_interval;
         let late = self.replica.staleness(self.clock.now()).is_none_or(|age| age > limit);
         let time = backup.steady_time(ClockReading::now);

@@ -1,8 +1,8 @@
 //! Omits a `Commit` that the next proposal makes redundant.
 //!
 //! A client that writes back to back causes a `Commit` and then, within a millisecond, an `Accept` with the same chosen
-//! prefix. Each wakes every follower. During such a sequence, the leader therefore delays the `Commit`s for members that
-//! have no recent requests, and drops them if the `Accept` follows. To the protocol, this is a network delay.
+//! prefix. Each wakes every follower. During such a sequence, the leader therefore delays the `Commit`s for members
+//! that have no recent requests, and drops them if the `Accept` follows. To the protocol, this is a network delay.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -61,6 +61,17 @@ impl Announcement<'_> {
             relayed_to,
         })
     }
+
+    /// Returns whether this message makes the delayed `Commit` in `earlier` redundant. It must have the same ballot,
+    /// because a chosen prefix decides only the votes of its own ballot (C1), and reach the same members (N6).
+    fn replaces(&self, earlier: &Envelope, me: NodeId) -> bool {
+        let Some(earlier) = Announcement::of(earlier, me) else {
+            return false;
+        };
+        earlier.ballot == self.ballot
+            && earlier.relayed_to == self.relayed_to
+            && self.proposal.is_none_or(|value| value.size() <= MAX_PROPOSAL_BYTES)
+    }
 }
 
 impl CommitNotices {
@@ -71,22 +82,19 @@ impl CommitNotices {
             self.flush(&mut send);
             return send(&envelope);
         };
+
         for earlier in self.delayed.extract_if(.., |earlier| earlier.to == envelope.to) {
-            let is_redundant = Announcement::of(&earlier, me).is_some_and(|earlier| {
-                (earlier.ballot, earlier.relayed_to) == (announcement.ballot, announcement.relayed_to)
-            });
-            if !is_redundant
-                || announcement
-                    .proposal
-                    .is_some_and(|value| value.size() > MAX_PROPOSAL_BYTES)
-            {
+            if !announcement.replaces(&earlier, me) {
                 send(&earlier);
             }
         }
+
         if announcement.proposal.is_some() {
             self.record_proposal(now);
             return send(&envelope);
         }
+
+        // A member with clients needs the `Commit` before it can answer them.
         self.announced_at.get_or_insert(now);
         self.active.retain(|_, at| now.since(*at) < ACTIVE_DURATION);
         let mut receivers = announcement.relayed_to.iter().chain(std::iter::once(&envelope.to));
@@ -104,7 +112,7 @@ impl CommitNotices {
         }
     }
 
-    /// Records a received message.
+    /// Records the sender of a request as a member with clients.
     pub(super) fn record_received(&mut self, now: Time, envelope: &Envelope) {
         if matches!(
             envelope.message,

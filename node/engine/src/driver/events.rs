@@ -14,7 +14,9 @@ impl Driver {
         if let Event::ChosenAt { proposed, last, .. } = &event {
             self.slow_requests.record_quorum(now.since(*proposed), *last);
         }
+
         match &event {
+            // These are only measurements, which need neither a log line nor a new status.
             Event::ChosenAt { .. } | Event::ReadsTaken { .. } | Event::PhaseOne { .. } | Event::Called(_) => return,
             Event::Misaddressed(from) => {
                 debug!(from = %from.node, "dropped message addressed to another incarnation or cluster")
@@ -92,6 +94,7 @@ impl Driver {
                 info!(%epoch, "stepping down: the current configuration does not allow this node to lead")
             }
         }
+
         self.publish();
     }
 }

@@ -65,7 +65,8 @@ impl ReserveUsage {
     pub(super) fn must_pause(&mut self, disk: DiskStatus) -> bool {
         let usable = disk.free_bytes.saturating_sub(disk.reserve_bytes / 2);
         let must_pause = self.total.0.load(Ordering::Relaxed) > usable;
-        if must_pause && !std::mem::replace(&mut self.has_paused, true) {
+        if must_pause && !self.has_paused {
+            self.has_paused = true;
             warn!(
                 free = disk.free_bytes,
                 reserve = disk.reserve_bytes,
@@ -86,8 +87,12 @@ impl ReserveUsage {
         let mut written_bytes = self.written_bytes;
         for record in writes.iter().flat_map(|write| &write.records) {
             if let Record::Voted { slot, value, .. } | Record::Learned { slot, value } = record {
-                let (slot, bytes, is_recent) = (*slot, MIN_RECORD_BYTES.max(value.size() as u64), true);
-                self.written.push(WrittenValue { slot, bytes, is_recent });
+                let bytes = MIN_RECORD_BYTES.max(value.size() as u64);
+                self.written.push(WrittenValue {
+                    slot: *slot,
+                    bytes,
+                    is_recent: true,
+                });
                 written_bytes += bytes * WRITE_AMPLIFICATION;
             }
         }
@@ -102,6 +107,7 @@ impl ReserveUsage {
     pub(super) fn recount(&mut self, chosen: Slot, flushed: Slot, disk: DiskStatus) {
         let measured = std::mem::replace(&mut self.flushed, flushed);
         self.written.retain(|value| value.slot > measured);
+
         let unmeasured = self.written.iter_mut().map(|value| {
             if std::mem::take(&mut value.is_recent) {
                 value.bytes * WRITE_AMPLIFICATION
@@ -117,8 +123,11 @@ impl ReserveUsage {
     }
 
     fn set_counts(&mut self, received_bytes: u64, written_bytes: u64) {
-        let (before, after) = (self.received_bytes + self.written_bytes, received_bytes + written_bytes);
-        (self.received_bytes, self.written_bytes) = (received_bytes, written_bytes);
+        let before = self.received_bytes + self.written_bytes;
+        let after = received_bytes + written_bytes;
+        self.received_bytes = received_bytes;
+        self.written_bytes = written_bytes;
+
         // Every batch of every log gets here, so the shared counter is written only if it changes.
         if after != before {
             self.total.0.fetch_add(after.wrapping_sub(before), Ordering::Relaxed);

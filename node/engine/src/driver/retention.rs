@@ -20,8 +20,10 @@ const MIN_RETENTION_BYTES: u64 = 16 << 20;
 impl Driver {
     /// Tells the core which slots the archiver still needs, and how much it may keep for other members.
     pub(super) fn update_log_retention(&mut self) {
-        let (now, backup) = (self.clock.now(), &self.publisher.backup);
+        let now = self.clock.now();
+        let backup = &self.publisher.backup;
         let disk = *self.publisher.space.borrow();
+
         let interval = self.publisher.settings.backup.interval;
         let is_affordable = || can_retain(disk, backup.status().map_or(0.0, |status| status.lag_seconds), interval);
         let is_small = |after: Slot| {
@@ -32,12 +34,13 @@ impl Driver {
             .retained_after()
             .filter(|after| is_affordable() || is_small(*after));
         self.replica.handle_input(now, Input::RetainLogAfter(after));
+
         let limit = peer_retention_limit(disk, || self.publisher.reader.live_size());
         self.warn_of_retention_limit(limit);
         self.replica.handle_input(now, Input::LimitPeerRetention(limit));
     }
 
-    /// Trims the journal up to `to`. A nearly full disk may get no further writes, so it does not wait for a larger trim.
+    /// Trims the journal up to `to`. A nearly full disk may get no further writes, so it waits for no larger trim.
     pub(super) fn trim_journal(&self, to: Slot) {
         if is_nearly_full(*self.publisher.space.borrow()) {
             self.journal.trim_immediately(to);
@@ -52,8 +55,10 @@ impl Driver {
             self.has_exceeded_retention = false;
             return;
         };
+
         let log_bytes = self.replica.status().journal_bytes;
-        if log_bytes > limit_bytes && !std::mem::replace(&mut self.has_exceeded_retention, true) {
+        if log_bytes > limit_bytes && !self.has_exceeded_retention {
+            self.has_exceeded_retention = true;
             warn!(
                 log_bytes,
                 limit_bytes, "disk is nearly full, trimming the log: lagging members may need a snapshot"

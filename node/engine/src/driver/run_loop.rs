@@ -45,18 +45,26 @@ impl Driver {
     pub(super) async fn run_loop(&mut self, stop: watch::Receiver<bool>) -> Result<ExitReason, DriverError> {
         let mut signals = self.subscribe(stop);
         let mut batch = InputBatch::new();
+
+        // The core must know what the archiver needs before its first outputs, which may trim the log.
         self.sample_backup_progress();
         self.update_log_retention();
         if let Some(slot) = self.drain_outputs()? {
             return Ok(ExitReason::Install(slot));
         }
-        let (mut timer, mut armed_for) = (std::pin::pin!(sleep_until(Instant::now())), None);
-        let (mut batches_until, mut unyielded) = (Time::ZERO, 0);
+
+        let mut timer = std::pin::pin!(sleep_until(Instant::now()));
+        let mut armed_for = None;
+        let mut batches_until = Time::ZERO;
+        let mut unyielded = 0;
         loop {
+            // Most batches leave the deadline unchanged, so they need not reset the timer.
             let deadline = self.deadline();
-            if armed_for.replace(deadline) != Some(deadline) || timer.is_elapsed() {
+            if armed_for != Some(deadline) || timer.is_elapsed() {
+                armed_for = Some(deadline);
                 timer.as_mut().reset(self.instant(deadline));
             }
+
             let exit_if_closed = |count: usize| (count == 0).then_some(ExitReason::Stopped);
             let exit = tokio::select! {
                 biased;
@@ -69,6 +77,7 @@ impl Driver {
             if let Some(reason) = exit {
                 return Ok(reason);
             }
+
             // Let ready tasks run first, so that the requests of other clients join this batch.
             if !batch.requests.is_empty() || unyielded >= MAX_UNYIELDED_INPUTS || self.clock.now() < batches_until {
                 unyielded = 0;
@@ -78,11 +87,13 @@ impl Driver {
             receive_available(&mut self.frames, &mut batch.frames);
             receive_available(&mut self.requests, &mut batch.requests);
             self.report_cancellations();
+
             let now = self.clock.now();
             unyielded += batch.internal.len() + batch.frames.iter().map(|inbound| inbound.frames.len()).sum::<usize>();
             if batch.requests.len() > 1 {
                 batches_until = now + BATCHING_DURATION;
             }
+
             if let Some(reason) = self.process_batch(now, &mut batch)? {
                 return Ok(reason);
             }
@@ -96,6 +107,7 @@ impl Driver {
             Signal::PeerFailed(hint) => batch.failure_hint = Some(hint),
             Signal::PeriodicTasksDue => {
                 self.run_periodic_tasks();
+
                 // C4: a repair trims the journal, which lacks the newest configuration while the disk is full.
                 let is_full = self.publisher.core_space == DiskSpace::Exhausted || self.disk_on_reserve().is_some();
                 if self.publisher.comparison.is_repair_requested() && !is_full {
@@ -104,6 +116,7 @@ impl Driver {
             }
             Signal::Reconnected => self.report_losses(),
             Signal::StatusChanged => self.publish(),
+            // X6: the loop reports the cancellations whenever it wakes.
             Signal::RequestCancelled => {}
         }
         None
@@ -114,6 +127,7 @@ impl Driver {
         let space_before = self.publisher.core_space;
         let applied = self.process_internal_inputs(now, &mut batch.internal);
         self.update_pause(now, self.disk_on_reserve());
+
         for inbound in batch.frames.drain(..) {
             self.receive(now, inbound);
         }
@@ -121,27 +135,34 @@ impl Driver {
         if let Some(hint) = batch.failure_hint.take() {
             self.report_failure_hint(now, hint);
         }
-        for request in batch
-            .requests
-            .drain(..)
-            .filter(|request| !self.waiters.is_cancelled_write(request))
-        {
-            self.replica.handle_input(now, request);
+
+        for request in batch.requests.drain(..) {
+            // X6: the core cannot cancel a request that it has not seen, so such a request is dropped here.
+            if !self.waiters.is_cancelled_write(&request) {
+                self.replica.handle_input(now, request);
+            }
         }
+
+        // Timers come last, because the inputs may contain the responses for which they wait.
         if self.vote_checks.deadline().is_some_and(|deadline| deadline <= now) {
             self.answer_vote_checks(now);
         }
         if self.replica.deadline().0 <= now {
             self.replica.handle_input(now, Input::Tick);
         }
+
         if let Some(slot) = self.drain_outputs()? {
             return Ok(Some(ExitReason::Install(slot)));
         }
+
         if let Some(slot) = applied {
             self.leases.on_applied(slot);
             self.applied.notify_one();
         }
-        if self.publisher.core_space != space_before || (applied.is_some() && self.publisher.is_stale_after_apply()) {
+
+        // Building the status is too expensive for every batch, so other changes wait for the periodic tasks.
+        let has_space_changed = self.publisher.core_space != space_before;
+        if has_space_changed || (applied.is_some() && self.publisher.is_stale_after_apply()) {
             self.publish();
         }
         Ok(None)
@@ -151,18 +172,19 @@ impl Driver {
     fn process_internal_inputs(&mut self, now: Time, inputs: &mut Vec<Input>) -> Option<Slot> {
         let mut applied = None;
         for input in inputs.drain(..) {
-            if let Input::Space(level) = input {
-                self.publisher.core_space = level;
-            }
             self.step_timer.observe(&input, &self.slow_requests);
-            if let Input::Applied(slot) = input {
-                applied = Some(slot);
-                self.sample_backup_progress();
-            }
-            if let Input::SnapshotRefused { snapshot } = input
-                && self.snapshots.lacks_space()
-            {
-                self.replica.handle_input(now, Input::PostponeSnapshot(snapshot));
+            match input {
+                Input::Space(level) => self.publisher.core_space = level,
+                Input::Applied(slot) => {
+                    let queued = self.applier.last_queued();
+                    assert!(slot <= queued, "slot {slot} is applied, but only {queued} was queued");
+                    applied = Some(slot);
+                    self.sample_backup_progress();
+                }
+                Input::SnapshotRefused { snapshot } if self.snapshots.lacks_space() => {
+                    self.replica.handle_input(now, Input::PostponeSnapshot(snapshot));
+                }
+                _ => {}
             }
             self.replica.handle_input(now, input);
         }

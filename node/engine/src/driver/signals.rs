@@ -1,7 +1,7 @@
 //! The events other than inputs that wake the driver.
 //!
-//! They are rare, and the driver wakes several times for each write. So they are merged into one stream, which polls only
-//! the sources that have an event.
+//! They are rare, and the driver wakes several times for each write. So they are merged into one stream, which polls
+//! only the sources that have an event.
 
 use std::time::Duration;
 
@@ -33,7 +33,8 @@ pub(super) enum Signal {
 impl Driver {
     pub(super) fn subscribe(&self, mut stop: watch::Receiver<bool>) -> SelectAll<BoxStream<'static, Signal>> {
         let settings = &self.publisher.settings;
-        let (mut recovery, log) = (self.publisher.recovery.clone(), settings.cluster_id().0);
+        let log = settings.cluster_id().0;
+        let mut recovery = self.publisher.recovery.clone();
         let exit = once(async move {
             Signal::Exit(tokio::select! {
                 biased;
@@ -43,9 +44,11 @@ impl Driver {
                 }
             })
         });
+
         let failures = unfold(self.transport.watch_failures(), |mut failures| async {
             Some((Signal::PeerFailed(failures.next().await), failures))
         });
+
         let period = match settings.keyspace {
             None => STATUS_INTERVAL,
             Some(_) => KEYSPACE_STATUS_INTERVAL,
@@ -54,6 +57,7 @@ impl Driver {
             interval.tick().await;
             Some((Signal::PeriodicTasksDue, interval))
         });
+
         let reconnections = unfold(self.transport.watch_reconnections(), |mut reconnections| async {
             reconnections.changed().await.ok()?;
             Some((Signal::Reconnected, reconnections))
@@ -70,6 +74,7 @@ impl Driver {
             waiters.wait_for_cancellation().await;
             Some((Signal::RequestCancelled, waiters))
         });
+
         select_all([
             exit.boxed(),
             failures.boxed(),
