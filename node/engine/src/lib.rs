@@ -17,7 +17,7 @@
 //! | [`comparison`] | hashes the state, and keeps the results of comparing it with other replicas |
 //! | [`backup`] | shares the progress of continuous backup with the archiver |
 //! | [`drain`] | moves leadership and clients away before a shutdown |
-//! | [`peer_versions`] | checks that all members support a feature |
+//! | [`peer_versions`] | remembers the wire version of each peer |
 //! | [`memory`] | sizes and enforces the memory budget that all keyspaces share |
 //! | [`capacity`] | checks the disk space of all members before bulk writes |
 //! | [`slow_node`] | detects that this node is much slower than its peers |

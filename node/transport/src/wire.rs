@@ -22,38 +22,6 @@ use super::TrafficClass;
 pub const MAGIC: [u8; 4] = *b"SYND";
 /// The wire versions that this build supports. A message that the last release cannot decode or ignore needs a new one.
 pub const VERSIONS: VersionRange = VersionRange { oldest: 13, newest: 13 };
-/// The first version with keyspaces.
-pub const KEYSPACES_SINCE: u16 = 9;
-/// The first version that can restore a backup through the log.
-pub const LOG_RESTORE_SINCE: u16 = 10;
-/// The first version with maintenance permits.
-pub const MAINTENANCE_SINCE: u16 = 10;
-/// The first version with write limits.
-pub const LIMITS_SINCE: u16 = 10;
-/// The first version that can read value log files.
-pub const VALUE_LOG_SINCE: u16 = 10;
-/// The first version with local reads on every node of a keyspace.
-pub const LOCAL_READS_SINCE: u16 = 10;
-/// The first version with survival goals.
-pub const GOALS_SINCE: u16 = 11;
-/// The first version with placement by region.
-pub const PLACEMENT_SINCE: u16 = 11;
-/// The first version whose leader checks the users under which a query was authorized.
-pub const GUARDED_QUERIES_SINCE: u16 = 12;
-/// The first version that reports how it serves a keyspace.
-pub const SERVING_REPORTS_SINCE: u16 = 12;
-/// The first version with rollbacks, and with tombstones of deleted keyspaces.
-pub const ROLLBACK_SINCE: u16 = 12;
-/// The first version with named admin tokens and revoked node certificates.
-pub const ACCESS_RECORDS_SINCE: u16 = 12;
-/// The first version whose builds open a state with value rows.
-pub const VALUE_ROWS_SINCE: u16 = 12;
-/// The first version with detours and reports about links.
-pub const DETOURS_SINCE: u16 = 12;
-/// The first version whose replicas compare their states.
-pub const COMPARISON_SINCE: u16 = 13;
-/// The first version with size limits and replicated client CA requirements.
-pub const POLICIES_SINCE: u16 = 13;
 /// Length of a hello in bytes.
 pub const HELLO_LEN: usize = 36;
 /// The value of the `kind` byte in a welcome. For a stream of frames, that byte is the index of its class.

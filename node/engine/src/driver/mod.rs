@@ -43,7 +43,7 @@ use std::time::Duration;
 use control::leadership::Successors;
 use control::vote_check::VoteChecks;
 use paxos::effect::{Input, Output, Write};
-use paxos::{DiskSpace, Outcome, PeerPath, RejectionReason, Replica, Slot, Time};
+use paxos::{DiskSpace, Outcome, RejectionReason, Replica, Slot, Time};
 use status::{DiskStatus, Role};
 use storage::journal::{AppendError, Journal};
 use tokio::sync::{Notify, mpsc, watch};
@@ -58,17 +58,14 @@ pub use link_losses::LossCounts;
 pub use outbound::MessageSender;
 pub use publish::StatusPublisher;
 pub use reserve_usage::{ReserveUsage, UnmeasuredBytes};
-pub use vote_status::VOTE_REPORTS_SINCE;
 
 use base::clock::Clock;
-use transport::wire::{RELAYS_SINCE, VALUE_LOG_SINCE, VALUE_ROWS_SINCE};
 use transport::{FailureHint, FailureWatch, InboundFrames, Transport, WatchedPeer};
 
 use crate::guard::JournalErrorHandler;
 use crate::leases::LeaseTable;
 use crate::memory::LogMemory;
 use crate::metrics::ConsensusMetrics;
-use crate::peer_versions;
 use crate::requests::PendingRequests;
 use crate::slow_requests::{SlowRequestLog, StepTimer};
 use crate::snapshots::SnapshotManager;
@@ -173,6 +170,8 @@ pub struct DriverExit {
 impl Driver {
     /// Runs until `stop` becomes true, a snapshot must be installed, or an error occurs.
     pub async fn run(mut self, stop: watch::Receiver<bool>) -> DriverExit {
+        self.journal.allow_value_files();
+        self.publisher.reader.tables().allow_value_rows();
         let reason = self.run_loop(stop).await;
         // An applier that has stopped has reported its own error.
         let _ = self.applier.submit(self.clock.now(), || true);
@@ -340,7 +339,6 @@ impl Driver {
                 }
                 Output::Trim(slot) => self.trim_journal(slot),
                 Output::Event(event) => self.report_event(event),
-                other => unreachable!("the driver must perform every output: {other:?}"),
             }
         }
         let on_reserve = self.disk_on_reserve().map_or(&[][..], |_| &writes);
@@ -399,12 +397,7 @@ impl Driver {
             if self.transport.link_state(node) == transport::LinkState::Down || !self.transport.reaches(node, log) {
                 self.replica.handle_input(now, Input::PathDown(node));
             } else if let Some(round_trip) = self.transport.round_trip(node) {
-                let relays = self
-                    .transport
-                    .wire_version(node)
-                    .is_some_and(|version| version >= RELAYS_SINCE);
-                let path = PeerPath { round_trip, relays };
-                self.replica.handle_input(now, Input::Path { node, path });
+                self.replica.handle_input(now, Input::Path { node, round_trip });
             }
         }
         let settings = &self.publisher.settings;
@@ -456,14 +449,5 @@ impl Driver {
         let difference = self.replica.clock_difference();
         self.clock_difference
             .send_if_modified(|known| std::mem::replace(known, difference).is_some() != difference.is_some());
-        // Value logs and value rows stay disabled until all members are upgraded, so that a node can still be rolled
-        // back to a build without them.
-        if !self.journal.allows_value_files() && peer_versions::check(&status, VALUE_LOG_SINCE, "value logs").is_ok() {
-            self.journal.allow_value_files();
-        }
-        let tables = self.publisher.reader.tables();
-        if !tables.allows_value_rows() && peer_versions::check(&status, VALUE_ROWS_SINCE, "value rows").is_ok() {
-            tables.allow_value_rows();
-        }
     }
 }

@@ -4,7 +4,6 @@ use paxos::effect::Input;
 use paxos::wire::Envelope;
 use paxos::{EncodedChunks, MemberId, MessagePriority};
 use transport::frames::{Frame, FrameScope};
-use transport::wire::VERSIONS;
 use transport::{TrafficClass, Transport};
 
 use super::CoreSender;
@@ -29,15 +28,10 @@ impl MessageSender {
             MessagePriority::Replication => TrafficClass::Replication,
             MessagePriority::Bulk => TrafficClass::Bulk,
         };
-        let to = envelope.to.node;
-        // Do not send a message that the peer's build cannot decode, because the peer would only log an error.
-        let since = envelope.message.since();
-        if since > VERSIONS.oldest && self.transport.wire_version(to).is_some_and(|version| version < since) {
-            return;
-        }
         let EncodedChunks { before, last } = envelope.pieces();
         let scope = FrameScope::Log(envelope.cluster.0);
-        self.transport.send(to, class, Frame { before, last, scope });
+        self.transport
+            .send(envelope.to.node, class, Frame { before, last, scope });
     }
 
     /// Sends messages that had to wait until their journal writes were durable. Messages addressed to this node go

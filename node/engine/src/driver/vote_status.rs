@@ -31,9 +31,6 @@ use status::Abstention;
 use tokio::sync::Notify;
 use transport::{TrafficClass, Transport};
 
-/// The first wire version with vote status reports.
-pub const VOTE_REPORTS_SINCE: u16 = 10;
-
 const MARKER: &[u8; 8] = b"ROLLCALL";
 const ENTRY_BYTES: usize = 17;
 

@@ -23,7 +23,6 @@ pub use lease_table::LeaseTable;
 
 use std::sync::Arc;
 
-use status::{MemberStatus, NodeStatus};
 use tokio::sync::watch;
 
 /// The client API's handle to leases. Cheap to clone.
@@ -37,15 +36,4 @@ pub struct LeaseHandle {
     pub min_ttl: i64,
     /// Becomes true when client streams must close.
     pub stopping: watch::Receiver<bool>,
-}
-
-/// The first wire version that supports leases.
-const LEASES_SINCE: u16 = 6;
-
-/// Returns a member whose build does not support leases and would exit when it applies the first one. No lease is
-/// granted until that member is upgraded.
-#[must_use]
-pub fn find_outdated_member(status: &NodeStatus) -> Option<&MemberStatus> {
-    let old = |member: &&MemberStatus| member.spoke.is_some_and(|version| version < LEASES_SINCE);
-    status.members.iter().find(old)
 }
