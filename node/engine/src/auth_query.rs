@@ -43,9 +43,10 @@ pub async fn send(
 ) -> Result<Bytes, GuardedQueryError> {
     let query = [TAG, &version.0.to_le_bytes(), &query].concat().into();
     let response = requests.query_leader(query, timeout).await?;
-    (response != STALE)
-        .then_some(response)
-        .ok_or(GuardedQueryError::StaleUsers)
+    if response == STALE {
+        return Err(GuardedQueryError::StaleUsers);
+    }
+    Ok(response)
 }
 
 /// At the leader, whose users are `auth`: checks the guard of `query`, if it has one, and passes the rest to `serve`.

@@ -21,21 +21,23 @@ impl MessageSender {
         MessageSender { transport }
     }
 
-    /// Sends one message. If the transport's queue is full, the message is dropped and counted; the protocol repeats it if necessary.
+    /// Sends one message. If the transport's queue is full, the message is dropped and counted, and the core learns
+    /// of the loss (N1).
     pub fn send(&self, envelope: &Envelope) {
         let class = match envelope.message.priority() {
             MessagePriority::Control => TrafficClass::Control,
             MessagePriority::Replication => TrafficClass::Replication,
             MessagePriority::Bulk => TrafficClass::Bulk,
         };
+
         let EncodedChunks { before, last } = envelope.pieces();
         let scope = FrameScope::Log(envelope.cluster.0);
         self.transport
             .send(envelope.to.node, class, Frame { before, last, scope });
     }
 
-    /// Sends messages that had to wait until their journal writes were durable. Messages addressed to this node go
-    /// directly to its core.
+    /// A3: sends messages that had to wait until their journal writes were durable. Messages addressed to this node
+    /// go directly to its core.
     pub fn release(&self, me: MemberId, envelopes: Vec<Envelope>, core: &CoreSender) {
         for envelope in envelopes {
             if envelope.to == me {

@@ -1,6 +1,6 @@
 //! Publishes the status of the core to the rest of the node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,13 +8,12 @@ use base::clock::Clock;
 use control::controller::Blocker;
 use control::node_access::PeerResponses;
 use control::recovery::Participant;
-use paxos::{DiskSpace, MemberId, MemberProgress, Replica, ReplicaRole};
-use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem as _};
+use paxos::{DiskSpace, Replica, ReplicaRole};
+use quorum::NodeId;
 use settings::Settings;
 use status::{
-    Abstention, CORRUPT, ConfigurationStatus, ConnectionErrorStatus, DiskStatus, InitialSync, MemberStatus,
-    MigrationStatus, NO_SPACE, NoReadLeaseReason, NodeStatus, QueueLengths, ReadsStatus, RejectionStatus, Role,
-    short_of_votes,
+    Abstention, CORRUPT, ConfigurationStatus, DiskStatus, InitialSync, MigrationStatus, NO_SPACE, NoReadLeaseReason,
+    NodeStatus, QueueLengths, ReadsStatus, Role,
 };
 use storage::machine::{Alarm, Alarms, CopyProgress, Reader};
 use storage::memory::MemoryBudget;
@@ -33,10 +32,6 @@ use crate::peer_versions::PeerVersions;
 use crate::requests::PendingRequests;
 use crate::scrub::ScrubProgress;
 use crate::snapshots::SnapshotProgress;
-
-/// After this many election timeouts without a response from a member, the leader treats the member as not voting, even
-/// if the member reports that it votes.
-const SILENT_TIMEOUTS: u32 = 3;
 
 /// A log counts as stalled if proposals are in flight and none is chosen for this many election timeouts.
 const STALLED_TIMEOUTS: u32 = 3;
@@ -97,17 +92,20 @@ impl StatusPublisher {
             ReplicaRole::Follower if status.leader.is_some() => Role::Follower,
             ReplicaRole::Follower => Role::Starting,
         };
+
         let disk = disk_status(*self.space.borrow(), self.core_space);
         let own = Abstention::own(&status, disk.enough);
         let previous = self.status.borrow().clone();
         let waiting_since = waiting_since(&status, &previous);
         let stalled_here = self.is_stalled(&status, waiting_since);
+
         contacts.report_vote_status(own, stalled_here, transport);
         let stalled = stalled_here
             || status
                 .leader
                 .is_some_and(|ballot| contacts.reports_stall(ballot.leader));
         self.announce_node_state(transport, contacts);
+
         let abstaining = self.abstaining(&status, own, transport, contacts);
         let progress = self.reader.progress();
         let ballot = status.leader.unwrap_or(status.promised);
@@ -190,6 +188,8 @@ impl StatusPublisher {
             alarms: alarm_names(&self.reader.alarms()),
             ..self.fixed.clone()
         };
+
+        // These fields are derived from the others.
         published.set_recovery(self.recovery.borrow().record());
         published.revoked = is_revoked(&published, transport);
         if published.revoked && !previous.revoked {
@@ -198,6 +198,7 @@ impl StatusPublisher {
         self.state.update_required_slot(&published);
         published.state_incomplete = !self.state.is_complete();
         published.initial_sync = InitialSync::advance(&previous, &published, Instant::now());
+
         self.status.send_replace(Arc::new(published));
     }
 
@@ -214,7 +215,7 @@ impl StatusPublisher {
         }
     }
 
-    fn has_flag(&self, flag: NodeFlag) -> bool {
+    pub(super) fn has_flag(&self, flag: NodeFlag) -> bool {
         match flag {
             NodeFlag::Draining => *self.draining.borrow(),
             NodeFlag::CanUseReserve => {
@@ -224,51 +225,11 @@ impl StatusPublisher {
         }
     }
 
-    /// Returns whether applied entries have changed something that cannot wait for the next periodic status.
-    pub(super) fn is_stale_after_apply(&self) -> bool {
-        self.has_state_become_complete()
-            || self.has_initial_sync_ended()
-            || self.is_goal_status_stale()
-            || self.is_policy_status_stale()
-            || (self.settings.keyspace.is_some() && (self.is_import_status_stale() || self.is_seal_status_stale()))
-    }
-
-    /// Returns whether the log was sealed or unsealed since the status was last published.
-    fn is_seal_status_stale(&self) -> bool {
-        self.status.borrow().sealed != self.reader.keyspaces().sealed
-    }
-
-    /// Returns whether the state has become complete since the status was last published.
-    fn has_state_become_complete(&self) -> bool {
-        self.status.borrow().state_incomplete && self.state.is_complete()
-    }
-
-    /// Returns whether the replica has caught up for the first time since the status was last published.
-    fn has_initial_sync_ended(&self) -> bool {
-        let target = self.status.borrow().initial_sync.and_then(|sync| sync.target);
-        target.is_some_and(|target| self.reader.progress().applied.0 >= target)
-    }
-
-    /// Returns whether the survival goal or its report has changed since the status was last published. The next
-    /// administrative request is assessed with that status.
-    fn is_goal_status_stale(&self) -> bool {
-        let published = self.status.borrow();
-        let current = self.reader.goal().map(|record| goal_status(&record, &published.home));
-        current != published.goal
-    }
-
-    /// Returns whether the policy has changed since the status was last published. Writes are checked against the size
-    /// limit in that status.
-    fn is_policy_status_stale(&self) -> bool {
-        let (published, policy) = (self.status.borrow(), self.reader.policy());
-        published.size_limit != policy.size_limit.map(u64::from)
-            || published.own_client_ca != policy.client_ca.is_required()
-    }
-
     /// Returns whether this node leads but cannot commit.
     fn is_stalled(&self, status: &paxos::Status, waiting_since: Option<Instant>) -> bool {
         let next = status.configurations.of(status.chosen.next()).epoch();
         let awaits_promises = status.opened.is_some_and(|opened| opened < next);
+
         // D15: with local reads, a leader may delay writes on purpose, so allow for that delay.
         let held_back = status.lending.map_or(Duration::ZERO, |lending| lending.write_within);
         let limit = self.settings.timing.election_timeout * STALLED_TIMEOUTS + held_back;
@@ -288,18 +249,7 @@ impl StatusPublisher {
         })
     }
 
-    /// Returns whether an import has started, finished or been rolled back since the status was last published. Clients
-    /// are served or rejected based on that status, so it must be republished at once.
-    fn is_import_status_stale(&self) -> bool {
-        let (Some(copied), told) = (self.reader.copy_progress(), self.status.borrow()) else {
-            return false;
-        };
-        let follows = !copied.open && copied.mirror.is_some();
-        let now = (!copied.open, follows, self.is_rolled_back());
-        now != (told.restoring, told.take_over.is_some(), told.handed_back)
-    }
-
-    fn is_rolled_back(&self) -> bool {
+    pub(super) fn is_rolled_back(&self) -> bool {
         let copied = self.reader.copy_progress();
         copied.is_some_and(|copied| copied.is_rolled_back(&self.reader.alarms()))
     }
@@ -322,124 +272,9 @@ impl StatusPublisher {
     }
 
     /// Returns the bytes that bulk writes may still use on this node's disk, if the disk size is known.
-    fn headroom(&self) -> Option<u64> {
+    pub(super) fn headroom(&self) -> Option<u64> {
         let disk = *self.space.borrow();
         (disk.total_bytes > 0).then(|| base::space::headroom(disk.free_bytes, disk.reserve_bytes))
-    }
-
-    fn is_connected(&self, member: &Member, transport: &Transport) -> bool {
-        member.node == self.fixed.node || transport.reaches(member.node, self.settings.cluster_id().0)
-    }
-
-    /// Returns the status of each member of the newest configuration.
-    fn members(&self, status: &paxos::Status, transport: &Transport, contacts: &LogPeers) -> Vec<MemberStatus> {
-        let configuration = status.configurations.newest();
-        let members = configuration.members().iter().zip(0_u8..);
-        let members = members.map(|(member, index)| {
-            let progress = progress_of(status, member);
-            let round_trip = transport.round_trip(member.node);
-            let has_flag = |flag| {
-                if member.node == self.fixed.node {
-                    self.has_flag(flag)
-                } else {
-                    contacts.has_flag(member.node, flag, transport)
-                }
-            };
-            MemberStatus {
-                node: member.node,
-                name: member.name.clone(),
-                region: member.region.clone(),
-                zone: member.zone.clone(),
-                peer_address: member.address.clone(),
-                client_url: member.client_url.clone(),
-                incarnation: member.incarnation.0,
-                voter: configuration.universe().contains(index),
-                connected: self.is_connected(member, transport),
-                started: Some(status.remembered.contains(&MemberId::of(member)) || contacts.has_reported(member)),
-                on_leave: self.in_maintenance.borrow().contains(&member.node),
-                draining: has_flag(NodeFlag::Draining),
-                can_use_reserve: has_flag(NodeFlag::CanUseReserve),
-                slow: contacts.is_slow(member.node),
-                round_trip_ms: round_trip.map(|time| time.as_secs_f64() * 1000.0),
-                chosen: progress.map(|progress| progress.chosen.0),
-                silent_for: progress.map(|progress| progress.heard),
-                kept: progress.map(|progress| progress.kept.0),
-                clock_difference_ppm: progress.map(|progress| progress.clock),
-                headroom_bytes: if member.node == self.fixed.node {
-                    self.headroom()
-                } else {
-                    contacts.headroom(member.node, transport)
-                },
-                rejection: transport.rejection(member.node).map(|rejection| RejectionStatus {
-                    reason: rejection.cause().to_owned(),
-                    message: rejection.to_string(),
-                    duration: transport
-                        .dial_failure(member.node)
-                        .map_or(Duration::ZERO, |it| it.duration()),
-                }),
-                connection_error: transport
-                    .dial_failure(member.node)
-                    .map(|failure| ConnectionErrorStatus {
-                        reason: failure.error.reason().to_owned(),
-                        message: failure.error.to_string(),
-                        address: failure.address,
-                    }),
-                wire_version: transport.wire_version(member.node),
-                spoke: self
-                    .peer_versions
-                    .last(member.node, transport.last_wire_version(member.node)),
-            }
-        });
-        members.collect()
-    }
-
-    /// Returns the connected members that do not vote, each with its reason. `own` is this node's reason. If a node
-    /// appears in several configurations, its newest incarnation is used.
-    fn abstaining(
-        &self,
-        status: &paxos::Status,
-        own: Option<Abstention>,
-        transport: &Transport,
-        contacts: &LogPeers,
-    ) -> BTreeMap<NodeId, Abstention> {
-        let timeout = self.settings.timing.election_timeout * SILENT_TIMEOUTS;
-        let members = status
-            .configurations
-            .entries()
-            .iter()
-            .flat_map(|(_, known)| known.members());
-        let members: BTreeMap<NodeId, &Member> = members.map(|member| (member.node, member)).collect();
-        let reason = |member: &Member| {
-            let is_silent = progress_of(status, member).is_some_and(|progress| progress.heard > timeout);
-            let told = contacts.abstention(member, own, transport);
-            told.or(is_silent.then_some(Abstention::Silent))
-        };
-        let connected = members
-            .into_iter()
-            .filter(|(_, member)| self.is_connected(member, transport));
-        connected
-            .filter_map(|(node, member)| Some((node, reason(member)?)))
-            .collect()
-    }
-
-    /// Returns whether a commit quorum can be formed only with members that currently do not vote. Checks the
-    /// configuration of the next slot and the newest configuration, which may still be pending.
-    fn is_short_of_votes(
-        &self,
-        status: &paxos::Status,
-        abstaining: &BTreeMap<NodeId, Abstention>,
-        transport: &Transport,
-    ) -> bool {
-        let is_short = |configuration: &Configuration| {
-            let answers = |member: &Member| self.is_connected(member, transport);
-            short_of_votes(configuration, Phase::Two, answers, |member| {
-                let reason = abstaining.get(&member.node);
-                reason.is_some_and(|reason| reason.blocks_commits())
-            })
-        };
-        let configurations = &status.configurations;
-        !abstaining.is_empty()
-            && (is_short(configurations.of(status.chosen.next())) || is_short(configurations.newest()))
     }
 }
 
@@ -469,12 +304,6 @@ fn waiting_since(status: &paxos::Status, previous: &NodeStatus) -> Option<Instan
     let is_waiting = status.standing == ReplicaRole::Leading && status.last > status.chosen;
     let unchanged = previous.waiting_since.filter(|_| previous.chosen == status.chosen.0);
     is_waiting.then(|| unchanged.unwrap_or_else(Instant::now))
-}
-
-/// Returns the leader's view of a member's progress, or `None` at other nodes.
-fn progress_of<'s>(status: &'s paxos::Status, member: &Member) -> Option<&'s MemberProgress> {
-    let id = MemberId::of(member);
-    status.members.iter().find(|progress| progress.member == id)
 }
 
 /// Returns etcd's names of the raised alarms, each once.

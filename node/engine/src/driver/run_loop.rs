@@ -100,6 +100,24 @@ impl Driver {
         }
     }
 
+    /// Returns when the driver must wake up even if no input arrives.
+    fn deadline(&self) -> Time {
+        let others = [
+            self.vote_checks.deadline(),
+            self.commit_notices.deadline(),
+            self.applier.deadline(),
+        ];
+        others.into_iter().flatten().fold(self.replica.deadline().0, Time::min)
+    }
+
+    /// Converts a time of the core for the timer. A time that the clock cannot represent becomes a distant one.
+    fn instant(&self, at: Time) -> Instant {
+        match self.clock.instant(at) {
+            Some(instant) => Instant::from_std(instant),
+            None => Instant::now() + Duration::from_secs(3600),
+        }
+    }
+
     /// Handles a signal. Returns a reason if the driver must exit.
     fn on_signal(&mut self, signal: Signal, batch: &mut InputBatch) -> Option<ExitReason> {
         match signal {
