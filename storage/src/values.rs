@@ -21,7 +21,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use paxos::Slot;
@@ -171,8 +171,6 @@ pub(crate) struct SharedValueLog {
     pub(crate) dir: PathBuf,
     /// The minimum size of a value that goes to the value log.
     pub(crate) large_bytes: usize,
-    /// Whether the value log is enabled.
-    allowed: AtomicBool,
     /// The journal has removed its links to all files with numbers below this one.
     oldest: AtomicU64,
     /// For each slot with large values, the location of its batch in the value log. Only durable batches that this
@@ -185,18 +183,9 @@ impl SharedValueLog {
         SharedValueLog {
             dir: dir.to_owned(),
             large_bytes,
-            allowed: AtomicBool::new(false),
             oldest: AtomicU64::new(0),
             batches: Mutex::default(),
         }
-    }
-
-    pub(crate) fn allow(&self) {
-        self.allowed.store(true, Ordering::Relaxed);
-    }
-
-    pub(crate) fn are_allowed(&self) -> bool {
-        self.allowed.load(Ordering::Relaxed)
     }
 
     /// Returns whether the journal may still link to this file, in which case later slots may add references to it.

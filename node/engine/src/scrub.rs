@@ -281,6 +281,7 @@ mod tests {
         let mut settings = StoreSettings::default();
         // A small memtable puts most entries into SST files.
         settings.journal.memtable_bytes = 64 << 10;
+        settings.journal.large_value_bytes = usize::MAX;
         let mut store = Store::start(dir, &identity, settings, hooks, &Registry::new()).expect("a fresh store");
         for slot in 1..=SLOTS {
             let put = Put {

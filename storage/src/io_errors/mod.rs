@@ -90,7 +90,7 @@ fn apply_writes(node: &mut TestNode) -> Fallible<()> {
 /// Stages a snapshot of the state after the writes.
 fn stage_snapshot(dir: &Path) -> Fallible<()> {
     let options = RocksSinkOptions::new(settings().state);
-    let sink = RocksSink::begin(dir, &identity(), &options)?.with_value_rows(true);
+    let sink = RocksSink::begin(dir, &identity(), &options)?;
     let mut stager = SnapshotStager::new(identity().cluster_id, HISTORY.writes, sink);
     for chunk in &SNAPSHOTS[0] {
         stager.take(chunk)?;

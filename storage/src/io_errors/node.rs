@@ -48,11 +48,14 @@ pub(super) fn settings() -> StoreSettings {
 pub(super) fn template() -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     Store::create(dir.path(), &identity()).unwrap();
-    let mut node = TestNode::start(dir.path()).unwrap();
+    let mut old_layout = settings();
+    old_layout.journal.large_value_bytes = usize::MAX;
+    let mut node = TestNode::open_with(dir.path(), old_layout).unwrap();
     node.run(HISTORY.old_layout).unwrap();
-    node.store.journal.allow_value_files();
     node.store.machine.flusher().flush().unwrap();
-    node.store.machine.tables().allow_value_rows();
+    drop(node);
+
+    let mut node = TestNode::start(dir.path()).unwrap();
     node.run(HISTORY.flushed).unwrap();
     let flushed = node.store.machine.flusher().flush().unwrap();
     node.store.journal.recover_with_snapshot(flushed, flushed).unwrap();
@@ -63,6 +66,10 @@ pub(super) fn template() -> TempDir {
 
 impl TestNode {
     pub(super) fn open(dir: &Path) -> Fallible<TestNode> {
+        TestNode::open_with(dir, settings())
+    }
+
+    fn open_with(dir: &Path, settings: StoreSettings) -> Fallible<TestNode> {
         let (persisted, journal_events) = sync_channel(4);
         let failed = persisted.clone();
         let hooks = WriterHooks {
@@ -70,7 +77,7 @@ impl TestNode {
             persisted: Box::new(move |_| _ = persisted.send(Ok(()))),
             failed: Box::new(move |error| _ = failed.send(Err(error))),
         };
-        let store = Store::start(dir, &identity(), settings(), hooks, &Registry::new())?;
+        let store = Store::start(dir, &identity(), settings, hooks, &Registry::new())?;
         let durable = store.recovered.chosen;
         Ok(TestNode {
             store,

@@ -88,7 +88,8 @@ pub struct JournalSettings {
     pub memtable_bytes: usize,
     /// Rows of at least this size are stored in blob files, so that compactions do not rewrite them.
     pub large_entry_bytes: usize,
-    /// Values of at least this size are stored in the value log, once that is [enabled](Journal::allow_value_files).
+    /// Values of at least this size are stored in the value log. With `usize::MAX`, the store keeps every value in
+    /// the row of its version, as the first release did.
     pub large_value_bytes: usize,
     /// The size after which a new value log file is started.
     pub value_file_bytes: u32,
@@ -268,18 +269,6 @@ impl Journal {
     #[must_use]
     pub fn sync_stats(&self) -> SyncStats {
         self.sync_stats.clone()
-    }
-
-    /// Enables the value log for large values. Builds without value log support refuse to open the journal once it has
-    /// a value log file.
-    pub fn allow_value_files(&self) {
-        self.files.allow();
-    }
-
-    /// Returns whether the value log is enabled. It always is in a journal that has had a value log file.
-    #[must_use]
-    pub fn allows_value_files(&self) -> bool {
-        self.files.are_allowed()
     }
 
     pub(crate) fn memory_budget(&self) -> Option<&MemoryBudget> {

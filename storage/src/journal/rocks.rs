@@ -245,7 +245,6 @@ impl RocksEngine {
 
         self.value_log_bytes.store(values.size(), Ordering::Relaxed);
         lock(&self.scratch).values = Some(values);
-        self.files.allow();
         Ok(())
     }
 
@@ -261,7 +260,7 @@ impl RocksEngine {
     /// Appends the entries durably to the value log, if one of them has a large value.
     fn append(&self, changes: &WriteSet, values: &mut Option<ValueLog>) -> Result<Option<AppendedCommit>, EngineError> {
         let is_large = |(_, logged): &(Slot, _)| large_batch(logged, self.files.large_bytes).is_some();
-        if !self.files.are_allowed() || !changes.entries.iter().any(is_large) {
+        if !changes.entries.iter().any(is_large) {
             return Ok(None);
         }
 

@@ -62,7 +62,6 @@ pub struct RocksSink<'o> {
     place: PathBuf,
     rows: SstFiles<'o>,
     value_rows: SstFiles<'o>,
-    allows_value_rows: bool,
 }
 
 impl<'o> RocksSink<'o> {
@@ -82,7 +81,6 @@ impl<'o> RocksSink<'o> {
             place,
             rows: SstFiles::new(&options.options, &rows, "rows"),
             value_rows: SstFiles::new(&options.options, &rows, "values"),
-            allows_value_rows: false,
         })
     }
 
@@ -90,13 +88,6 @@ impl<'o> RocksSink<'o> {
     #[must_use]
     pub fn for_bootstrap(mut self, bootstrap: BootstrapOptions) -> RocksSink<'o> {
         self.bootstrap = Some(bootstrap);
-        self
-    }
-
-    /// Makes this sink write large values to [value rows](RocksTables::allow_value_rows), if `allowed` is set.
-    #[must_use]
-    pub fn with_value_rows(mut self, allowed: bool) -> RocksSink<'o> {
-        self.allows_value_rows = allowed;
         self
     }
 
@@ -149,7 +140,7 @@ impl Sink for RocksSink<'_> {
             Some(Some(value)) => &**value,
             Some(None) => return Ok(()),
         };
-        let written = match RowReference::replacing(key, value).filter(|_| self.allows_value_rows) {
+        let written = match RowReference::replacing(key, value) {
             Some(reference) => self
                 .rows
                 .put(key, &reference.encode())

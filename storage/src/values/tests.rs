@@ -106,12 +106,14 @@ impl TestNode {
     fn new() -> TestNode {
         let dir = directory();
         Store::create(dir.path(), &identity()).expect("an empty directory");
-        let node = TestNode::open(dir).expect("a fresh store");
-        node.store.journal.allow_value_files();
-        node
+        TestNode::open(dir).expect("a fresh store")
     }
 
     fn open(dir: TempDir) -> Result<TestNode, StoreError> {
+        TestNode::open_with(dir, JournalSettings::default().large_value_bytes)
+    }
+
+    fn open_with(dir: TempDir, large_value_bytes: usize) -> Result<TestNode, StoreError> {
         let (sender, persisted) = sync_channel(1);
         let hooks = WriterHooks {
             release: Box::new(drop),
@@ -120,6 +122,7 @@ impl TestNode {
         };
         let settings = StoreSettings {
             journal: JournalSettings {
+                large_value_bytes,
                 value_file_bytes: VALUES_PER_FILE as u32 * VALUE_BYTES as u32,
                 ..JournalSettings::default()
             },
@@ -503,20 +506,18 @@ fn without_a_link_the_state_has_whole_rows() {
 }
 
 #[test]
-fn a_journal_stays_in_the_released_format_until_files_are_allowed_and_needed() {
+fn a_journal_keeps_its_format_until_it_needs_a_value_log() {
     let format = |node: &TestNode| {
         let found = Inspection::of(node.killed().path(), &mut |_| {});
         found.expect("it is readable").journal.format
     };
-    let mut node = TestNode::open(TestNode::new().stopped()).expect("an intact directory");
+    let mut node = TestNode::with_old_layout();
     node.fill(0..2);
-    node.store.journal.allow_value_files();
+    let mut node = node.upgraded();
     node.run(&Command::Compact(Compact { revision: 2 }));
     assert_eq!((format(&node), node.files("state")), (Some(3), vec![]));
     node.fill(0..2);
     assert_eq!((format(&node), node.files("state")), (Some(4), vec![1]));
-    let node = TestNode::open(node.stopped()).expect("an intact directory");
-    assert!(node.store.journal.allows_value_files());
 }
 
 #[test]

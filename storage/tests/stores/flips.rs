@@ -80,12 +80,13 @@ fn entry(slot: u64) -> Entry {
 fn create_crashed_store(dir: &Path) {
     let live = tempfile::tempdir().expect("a directory");
     Store::create(live.path(), &identity()).expect("an empty directory");
-    let (mut store, mut heard) = directory::open(live.path(), settings()).expect("a fresh store");
+    let mut without_value_log = settings();
+    without_value_log.journal.large_value_bytes = usize::MAX;
+    let (mut store, mut heard) = directory::open(live.path(), without_value_log).expect("a fresh store");
     for slot in 1..=SLOTS {
         if slot == RESTART_SLOT {
             drop(store);
             (store, heard) = directory::open(live.path(), settings()).expect("its own store");
-            store.journal.allow_value_files();
             replay(&mut store.machine, &store.recovered).expect("a healthy disk");
         }
         let Entry { value, .. } = entry(slot);

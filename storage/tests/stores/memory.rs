@@ -42,7 +42,9 @@ struct BudgetedStore {
 impl BudgetedStore {
     fn create(dir: &Path, budget: &MemoryBudget) -> BudgetedStore {
         Store::create(dir, &identity()).expect("an empty directory");
-        let ((hooks, events), settings) = (hooks(), StoreSettings::default());
+        let ((hooks, events), mut settings) = (hooks(), StoreSettings::default());
+        // The values must fill the write buffers and caches, which the value log bypasses.
+        settings.journal.large_value_bytes = usize::MAX;
         let store = Store::start_with_budget(dir, &identity(), settings, hooks, &Registry::new(), Some(budget));
         let store = store.expect("a fresh store");
         BudgetedStore { store, events }

@@ -174,9 +174,6 @@ pub struct DriverExit {
 impl Driver {
     /// Runs until `stop` becomes true, a snapshot must be installed, or an error occurs.
     pub async fn run(mut self, stop: watch::Receiver<bool>) -> DriverExit {
-        self.journal.allow_value_files();
-        self.publisher.reader.tables().allow_value_rows();
-
         let reason = self.run_loop(stop).await;
 
         // An applier that has stopped has reported its own error.

@@ -11,10 +11,9 @@ use bytes::Bytes;
 use paxos::effect::Input;
 use paxos::{ClusterId, SnapshotId};
 use storage::journal::Identity;
-use storage::machine::Reader;
 use storage::memory::MemoryBudget;
 use storage::snapshot::{ChunkJoiner, RocksSink, RocksSinkOptions, SnapshotError, SnapshotStager, discard_staged};
-use storage::tables::{RocksTables, StateSettings};
+use storage::tables::StateSettings;
 use tokio::sync::mpsc;
 use tracing::{Span, info, warn};
 
@@ -48,7 +47,6 @@ enum ReceiverJob {
 impl SnapshotReceiver {
     pub(super) fn new(parts: &SnapshotContext) -> SnapshotReceiver {
         let work = ReceiverThread {
-            current: parts.reader.clone(),
             dir: parts.dir.clone(),
             state: parts.state,
             memory: parts.memory.clone(),
@@ -109,8 +107,6 @@ impl Drop for SnapshotReceiver {
 /// The state of the receiving thread.
 #[derive(Clone)]
 struct ReceiverThread {
-    /// The state that a snapshot replaces.
-    current: Reader<RocksTables>,
     dir: PathBuf,
     state: StateSettings,
     memory: MemoryBudget,
@@ -207,7 +203,6 @@ impl ReceiverThread {
         if number == 0 {
             *current = None;
             let sink = RocksSink::begin(&self.dir, &self.identity, options).map_err(SnapshotError::from)?;
-            let sink = sink.with_value_rows(self.current.tables().allows_value_rows());
             let now = Instant::now();
             self.progress.begin(snapshot.slot);
             *current = Some(IncomingSnapshot {

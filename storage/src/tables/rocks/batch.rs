@@ -26,8 +26,8 @@ pub struct RocksBatch {
     removed: Vec<Vec<u8>>,
     deletions: u64,
     allows_value_rows: bool,
-    /// Whether `rows` has a large value, in a value row if those are allowed.
-    has_large_value: bool,
+    /// Whether `rows` has a value row.
+    has_value_rows: bool,
 }
 
 impl RocksBatch {
@@ -39,17 +39,16 @@ impl RocksBatch {
             removed: Vec::new(),
             deletions: 0,
             allows_value_rows,
-            has_large_value: false,
+            has_value_rows: false,
         }
     }
 }
 
 impl TableBatch for RocksBatch {
     fn put(&mut self, key: &[u8], value: &[u8]) {
-        let reference = RowReference::replacing(key, value);
-        self.has_large_value |= reference.is_some();
-        match reference.filter(|_| self.allows_value_rows) {
+        match RowReference::replacing(key, value).filter(|_| self.allows_value_rows) {
             Some(reference) => {
+                self.has_value_rows = true;
                 self.rows.put(key, reference.encode());
                 self.rows.put(value_row_key(key), value);
             }
@@ -133,20 +132,16 @@ impl RocksTables {
         self.add_large_values(&mut batch);
         self.delete_large_values(&mut batch)?;
         self.deletions.rows.fetch_add(batch.deletions, Ordering::Relaxed);
-        let has_value_rows = batch.has_large_value && batch.allows_value_rows;
-        if has_value_rows {
+        if batch.has_value_rows {
             self.mark_value_rows()?;
         }
         match batch.spilled {
             Some(spilled) => self.write_spilled(spilled, &batch.rows)?,
-            None if has_value_rows && !mutated(ValueLogMutant::ValueRowBuffered) => {
+            None if batch.has_value_rows && !mutated(ValueLogMutant::ValueRowBuffered) => {
                 self.write_unbuffered(batch.rows)?
             }
             None if batch.deletions > 0 => self.write_unbuffered(batch.rows)?,
             None => self.write_rows(batch.rows)?,
-        }
-        if batch.has_large_value && !has_value_rows {
-            self.migration.request();
         }
         Ok(())
     }

@@ -56,8 +56,8 @@ impl LayoutMigration {
 }
 
 impl RocksTables {
-    /// Runs one step of the migration to [value rows](RocksTables::allow_value_rows), if they are allowed. Returns
-    /// whether there was anything to do. The migration temporarily needs additional disk space.
+    /// Runs one step of the migration to value rows. Returns whether there was anything to do. The migration
+    /// temporarily needs additional disk space.
     ///
     /// # Errors
     /// Returns a [`TablesError`] if a row cannot be read or written.

@@ -279,7 +279,7 @@ mod tests {
             .write(batch)
             .and_then(|()| tables.flush())
             .expect("a healthy disk");
-        tables.allow_value_rows();
+        tables.mark_value_rows().expect("a healthy disk");
         let mut bytes = 0;
         let mut add = |_: &[u8], row: &[u8]| {
             bytes += row.len();

@@ -19,7 +19,7 @@ use super::RocksTables;
 use crate::cursor::{Cursor, CursorRow};
 use crate::machine::keys;
 use crate::machine::record::head_len;
-use crate::tables::{StoredRow, TablesError};
+use crate::tables::{StoredRow, Tables as _, TablesError};
 
 const REFERENCE_TAG: u8 = 0xfd;
 
@@ -38,7 +38,6 @@ const OWNER_FORMAT_VALUE_ROWS: [u8; 4] = 5_u32.to_le_bytes();
 /// Whether tables use value rows.
 #[derive(Default)]
 pub(super) struct ValueRowStatus {
-    is_allowed: AtomicBool,
     /// Whether the owner row has the new format. This is set before the first value row is written.
     is_used: AtomicBool,
 }
@@ -138,17 +137,10 @@ fn version_key(row: CursorRow<'_>) -> Option<&[u8]> {
 }
 
 impl RocksTables {
-    /// Lets the tables of a [`Store`](crate::Store) keep large values apart from their keys. Builds without that layout
-    /// refuse to open the tables once they have such a value.
-    pub fn allow_value_rows(&self) {
-        self.value_rows.is_allowed.store(true, Ordering::Relaxed);
-    }
-
-    /// Returns whether value rows are [allowed](RocksTables::allow_value_rows). They always are in tables that have had
-    /// one.
-    #[must_use]
-    pub fn allows_value_rows(&self) -> bool {
-        self.value_rows.is_allowed.load(Ordering::Relaxed) || self.has_value_rows()
+    /// Returns whether large values are written to value rows. They are in the tables of a [`Store`](crate::Store) with
+    /// a value log, and in all tables that have had a value row.
+    pub(super) fn allows_value_rows(&self) -> bool {
+        self.large_bytes() < usize::MAX || self.has_value_rows()
     }
 
     pub(super) fn has_value_rows(&self) -> bool {

@@ -36,7 +36,6 @@ fn measure(work: impl FnOnce()) -> ReadCost {
 impl TestNode {
     fn with_pods() -> TestNode {
         let mut node = TestNode::without_value_log();
-        node.tables().allow_value_rows();
         node.run_all((0..KEYS).map(|key| {
             Op::Put(Put {
                 value: random_value(key, POD_BYTES),

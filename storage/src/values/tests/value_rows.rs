@@ -9,8 +9,21 @@ use crate::tables::{CachePolicy, RocksTables, StateSettings};
 
 impl TestNode {
     /// Returns a node that stores all values in the rows of their versions, like the first release.
+    pub(super) fn with_old_layout() -> TestNode {
+        TestNode::open_with(TestNode::new().stopped(), usize::MAX).expect("an intact directory")
+    }
+
+    /// Returns a node for whose value log all values are too small, so that it stores them in value rows.
     pub(super) fn without_value_log() -> TestNode {
-        TestNode::open(TestNode::new().stopped()).expect("an intact directory")
+        TestNode::open_with(TestNode::new().stopped(), 100 * VALUE_BYTES).expect("an intact directory")
+    }
+
+    /// Restarts the node with the default settings, and scans its rows, which starts the migration.
+    pub(super) fn upgraded(self) -> TestNode {
+        let expected = self.rows();
+        let node = TestNode::open(self.stopped()).expect("an intact directory");
+        node.assert_has(&expected);
+        node
     }
 
     pub(super) fn tables(&self) -> &RocksTables {
@@ -28,10 +41,10 @@ impl TestNode {
         count
     }
 
-    /// Returns whether builds without value rows, which decode the owner in this way, open the state.
-    fn can_be_downgraded(&self) -> bool {
+    /// Returns whether the owner row has the format of a state with value rows.
+    fn is_marked(&self) -> bool {
         let owner = self.tables().get(OWNER_KEY).expect("a healthy disk");
-        Identity::from_bytes(&owner.expect("an owner")).is_some()
+        Identity::from_bytes(&owner.expect("an owner")).is_none()
     }
 
     /// Checks that every way of reading finds exactly these rows.
@@ -73,7 +86,6 @@ pub(super) fn random_value(seed: u64, bytes: usize) -> Bytes {
 
 pub(super) fn a_value_row_is_readable_at_once() {
     let mut node = TestNode::without_value_log();
-    node.tables().allow_value_rows();
     let value = random_value(1, 2000);
     node.run(&Command::Put(Put {
         value: value.clone(),
@@ -84,20 +96,20 @@ pub(super) fn a_value_row_is_readable_at_once() {
 }
 
 #[test]
-fn the_migration_waits_for_permission_and_survives_a_kill_after_each_step() {
-    let mut node = TestNode::without_value_log();
+fn the_migration_survives_a_kill_after_each_step() {
+    let mut node = TestNode::with_old_layout();
     node.fill((0..12).chain(3..9));
     let expected = node.rows();
-    assert_eq!((node.tables().migrate_layout(), node.unmigrated()), (Ok(false), 18));
-    node.tables().allow_value_rows();
-    assert!(node.can_be_downgraded());
+    let mut node = node.upgraded();
+    assert_eq!(node.unmigrated(), 18);
+    assert!(!node.is_marked());
     let mut steps = 0;
     while node.unmigrated() > 0 {
         assert_eq!(node.tables().migrate_layout(), Ok(true));
         node.assert_has(&expected);
         node = TestNode::open(node.killed()).expect("an intact directory");
         node.assert_has(&expected);
-        assert!(!node.can_be_downgraded());
+        assert!(node.is_marked());
         steps += 1;
     }
     assert!(steps > 3, "{steps}");
@@ -108,14 +120,14 @@ fn the_migration_waits_for_permission_and_survives_a_kill_after_each_step() {
 
 #[test]
 fn with_spare_space_the_migration_writes_less_than_three_times_the_store() {
-    let mut node = TestNode::without_value_log();
+    let mut node = TestNode::with_old_layout();
     for key in 0..100 {
         let value = random_value(key, 2 * VALUE_BYTES);
         node.run(&Command::Put(Put { value, ..put(key, 0) }));
     }
     node.tables().reclaim().expect("a healthy disk");
     let (before, expected) = (node.tables().size(), node.rows());
-    node.tables().allow_value_rows();
+    let node = node.upgraded();
     // The size of every blob file that has existed after a step.
     let mut blobs = std::collections::BTreeMap::new();
     while node.tables().migrate_layout_within(3 * before).expect("a healthy disk") {
@@ -134,7 +146,7 @@ fn with_spare_space_the_migration_writes_less_than_three_times_the_store() {
 fn the_migration_needs_little_space_and_compaction_frees_value_rows() {
     // The second size is stored in blob files.
     for bytes in [VALUE_BYTES, 2 * VALUE_BYTES] {
-        let mut node = TestNode::without_value_log();
+        let mut node = TestNode::with_old_layout();
         for key in 0..100 {
             node.run(&Command::Put(Put {
                 value: random_value(key, bytes),
@@ -143,7 +155,7 @@ fn the_migration_needs_little_space_and_compaction_frees_value_rows() {
         }
         node.tables().reclaim().expect("a healthy disk");
         let before = node.tables().size();
-        node.tables().allow_value_rows();
+        let node = node.upgraded();
         while node.tables().migrate_layout().expect("a healthy disk") {
             assert!(
                 node.tables().size() < before * 4 / 3,
@@ -172,44 +184,40 @@ fn the_migration_needs_little_space_and_compaction_frees_value_rows() {
 }
 
 #[test]
-fn a_snapshot_installs_in_either_layout() {
+fn a_snapshot_is_installed_with_value_rows() {
     let mut source = TestNode::new();
-    source.tables().allow_value_rows();
     source.fill(0..12);
     source.tables().reclaim().expect("a healthy disk");
-    assert!(!source.can_be_downgraded());
+    assert!(source.is_marked());
     source.fill(10..14);
     source.assert_has(&source.rows());
-    for allowed in [false, true] {
-        let (dir, options) = (
-            TestNode::new().stopped(),
-            RocksSinkOptions::new(StateSettings::default()),
-        );
-        let Identity {
-            cluster, cluster_id, ..
-        } = identity();
-        let origin = SnapshotOrigin {
-            cluster,
-            cluster_id,
-            epoch: quorum::Epoch(1),
-        };
-        let mut snapshot =
-            SnapshotSource::new(source.tables().freeze(), origin, 0, CHUNK_BYTES).expect("a healthy disk");
-        let sink = RocksSink::begin(dir.path(), &identity(), &options).expect("a healthy disk");
-        let mut stager = SnapshotStager::new(cluster_id, Slot(16), sink.with_value_rows(allowed));
-        let chunk = snapshot.chunk(0).expect("a healthy disk").expect("a first chunk");
-        stager.take(&chunk.payload).expect("a valid chunk");
-        stager.finish().expect("the only chunk");
-        let node = TestNode::open(dir).expect("an intact directory");
-        node.assert_has(&source.rows());
-        assert_eq!((node.unmigrated() == 0, node.can_be_downgraded()), (allowed, !allowed));
-    }
+
+    let (dir, options) = (
+        TestNode::new().stopped(),
+        RocksSinkOptions::new(StateSettings::default()),
+    );
+    let Identity {
+        cluster, cluster_id, ..
+    } = identity();
+    let origin = SnapshotOrigin {
+        cluster,
+        cluster_id,
+        epoch: quorum::Epoch(1),
+    };
+    let mut snapshot = SnapshotSource::new(source.tables().freeze(), origin, 0, CHUNK_BYTES).expect("a healthy disk");
+    let sink = RocksSink::begin(dir.path(), &identity(), &options).expect("a healthy disk");
+    let mut stager = SnapshotStager::new(cluster_id, Slot(16), sink);
+    let chunk = snapshot.chunk(0).expect("a healthy disk").expect("a first chunk");
+    stager.take(&chunk.payload).expect("a valid chunk");
+    stager.finish().expect("the only chunk");
+    let node = TestNode::open(dir).expect("an intact directory");
+    node.assert_has(&source.rows());
+    assert_eq!((node.unmigrated(), node.is_marked()), (0, true));
 }
 
 #[test]
 fn reads_succeed_while_values_are_moved_and_deleted() {
     let mut node = TestNode::new();
-    node.tables().allow_value_rows();
     node.fill(0..8);
     let (reader, is_done) = (node.store.machine.reader(), Arc::new(AtomicBool::new(false)));
     let stop = Arc::clone(&is_done);
@@ -226,5 +234,5 @@ fn reads_succeed_while_values_are_moved_and_deleted() {
     }
     is_done.store(true, Ordering::Relaxed);
     reading.join().expect("all reads succeed");
-    assert!(!node.can_be_downgraded(), "values were moved to value rows");
+    assert!(node.is_marked(), "values were moved to value rows");
 }

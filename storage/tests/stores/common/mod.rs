@@ -48,6 +48,8 @@ pub(crate) fn open(dir: &Path) -> Result<(Journal, Receiver<JournalEvent>), Open
         dir,
         JournalSettings {
             memtable_bytes: 1 << 20,
+            // These tests inspect the files of RocksDB. Those of the value log are in `values`.
+            large_value_bytes: usize::MAX,
             ..JournalSettings::default()
         },
     )

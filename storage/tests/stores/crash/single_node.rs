@@ -239,8 +239,6 @@ fn copy(reader: &Reader<RocksTables>, directory: &Path) -> Result<Slot, Snapshot
     let mut source = SnapshotSource::new(reader.freeze(), origin, reader.rows(), 64 << 10)?;
     let options = RocksSinkOptions::new(settings().state);
     let sink = RocksSink::begin(directory, &identity(), &options)?;
-    // Every other snapshot has the old layout, and is migrated.
-    let sink = sink.with_value_rows(source.header().progress.applied.0 % 2 == 0);
     let mut staging = SnapshotStager::new(cluster, source.header().progress.applied, sink);
     let mut number = 0;
     while let Some(chunk) = source.chunk(number)? {
@@ -277,8 +275,6 @@ impl SingleNode {
         let hooks = hooks(Arc::clone(&votes), sender.clone());
         let store = Store::start(directory, &identity(), settings(), hooks, &Registry::new());
         let store = store.unwrap_or_else(|error| exit_with_error(&format!("refused: {error}")));
-        store.journal.allow_value_files();
-        store.machine.tables().allow_value_rows();
         if directory.join("state.damaged").exists() {
             exit_with_error("refused: the state was set aside");
         }
