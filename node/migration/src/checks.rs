@@ -152,13 +152,12 @@ impl Migration<'_> {
         copied: Option<&CopyProgress>,
         mut findings: CheckResults,
     ) -> Result<(), CopyError> {
-        let nodes_check = (self.live.nodes.iter()).all(|(endpoint, _)| self.has_address(endpoint).is_some());
         let mut results = vec![self.dry_run_source(etcd, &mut findings), feed::probe(etcd)];
         if copied.is_none() {
-            let checked = target.check_creation(nodes_check);
+            let checked = target.check_creation();
             results.push(checked.map_err(|error| CopyError::Fatal(format!("{error:#}"))));
         }
-        if nodes_check && self.keyspace().is_some() {
+        if self.keyspace().is_some() {
             results.push(self.dry_run_steps());
         }
         let errors = results.into_iter().filter_map(Result::err);

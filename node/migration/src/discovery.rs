@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use client::admin::import::CopyError;
-use client::survey::admin::{get, in_keyspace};
+use client::admin_http::{get, in_keyspace};
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::placement::{allows, regions_of};
 use indicatif::{DecimalBytes, HumanCount};

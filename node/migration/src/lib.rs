@@ -37,7 +37,7 @@ use std::time::Instant;
 use base::random::random_u64;
 use client::admin::import::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, retry_until};
 use client::admin::{AdminClient, calls};
-use client::survey::admin::{in_keyspace, split_keyspace};
+use client::admin_http::{in_keyspace, split_keyspace};
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::placement::{allows, regions_of};
 use status::{KeyspaceStatus, NodeStatus};

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use client::admin_http::AdminCredentials;
 use client::connection::TlsOptions;
 use client::connection::login::Credentials;
-use client::survey::admin::AdminCredentials;
 use client::survey::cluster_status::Endpoints;
 
 /// The goal of one run.

@@ -15,8 +15,8 @@ pub trait TargetKeyspace {
     /// Checks that the keyspace may open with the old etcd's users, who must log in only if `requires_login`.
     fn check_login(&self, requires_login: bool) -> Result<(), Self::Error>;
 
-    /// Checks that the keyspace could be created. `validate_on_nodes` is false if a node is too old to check that.
-    fn check_creation(&self, validate_on_nodes: bool) -> Result<(), Self::Error>;
+    /// Checks that the keyspace could be created.
+    fn check_creation(&self) -> Result<(), Self::Error>;
 
     /// Creates the keyspace, closed to clients, unless it exists. Waits until it has a leader.
     fn create(&self) -> Result<(), Self::Error>;

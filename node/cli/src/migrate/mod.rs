@@ -68,10 +68,10 @@ impl TargetKeyspace for RequestedKeyspace<'_> {
         Ok(())
     }
 
-    fn check_creation(&self, validate_on_nodes: bool) -> Result<()> {
+    fn check_creation(&self) -> Result<()> {
         let dry_run = KeyspaceSpec {
             dry_run: true,
-            validate_on_nodes,
+            validate_on_nodes: true,
             placement: self.spec.placement.clone(),
             ..self.spec
         };
