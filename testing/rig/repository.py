@@ -5,7 +5,8 @@ import subprocess
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-COMMIT_0_2_0 = "82ca8084"
+# The commit of the last release, as in `dev`.
+LAST_RELEASE = "eb716fb0"
 
 
 def manual(page: str, words: str) -> str:
@@ -16,7 +17,7 @@ def manual(page: str, words: str) -> str:
     return found[0]
 
 
-def released_deploy(directory: Path, commit: str = COMMIT_0_2_0) -> Path:
+def released_deploy(directory: Path, commit: str = LAST_RELEASE) -> Path:
     """Unpacks deploy/ of the release into a directory, and returns its path."""
     archive = subprocess.check_output(["git", "archive", commit, "deploy"], cwd=ROOT)
     subprocess.run(["tar", "--extract", f"--directory={directory}"], input=archive, check=True)
