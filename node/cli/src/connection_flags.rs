@@ -11,7 +11,7 @@ use std::time::Duration;
 use clap::builder::OsStringValueParser;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command};
-use client::survey::admin::AdminCredentials;
+use client::admin_http::AdminCredentials;
 use client::survey::cluster_status::ENDPOINTS_VARIABLE;
 
 /// The variable with the client addresses of a cluster's nodes.

@@ -6,7 +6,7 @@ use admin_api::keyspaces::{DeletionRisk, KeyspaceRequest, no_quorum_advice};
 use anyhow::{Result, bail};
 use clap::Args;
 use client::admin::{AdminClient, FailureKind, RetryPolicy, calls};
-use client::survey::admin::{AdminCredentials, in_keyspace, keyspace_of, split_keyspace};
+use client::admin_http::{AdminCredentials, in_keyspace, keyspace_of, split_keyspace};
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use serde_json::Value;
 use settings::keyspace::DEFAULT;

@@ -16,6 +16,7 @@ mod benchmark;
 mod bootstrap;
 mod bucket_flags;
 mod certs;
+mod change;
 mod command_groups;
 #[cfg(test)]
 mod compatibility;

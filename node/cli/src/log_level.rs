@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use admin_api::log_level::{LogLevel, LogLevelRequest, PATH};
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
-use client::survey::admin::{AdminCredentials, RequestError, request, split_keyspace};
+use client::admin_http::{AdminCredentials, RequestError, request, split_keyspace};
 use client::survey::cluster_status::Endpoints;
 use serde_json::json;
 use settings::parse_log_level;

@@ -7,7 +7,7 @@ use admin_api::maintenance::{PermitRequest, PermitStatus};
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use client::admin::{AdminClient, calls};
-use client::survey::admin::AdminCredentials;
+use client::admin_http::AdminCredentials;
 use client::survey::cluster_status::Endpoints;
 use serde_json::json;
 use settings::parse_duration;

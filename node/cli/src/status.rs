@@ -12,7 +12,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use client::survey::admin::{RequestError, keyspace_of};
+use client::admin_http::{RequestError, keyspace_of};
+use client::survey::availability::Availability;
+use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use client::survey::connections::describe_errors;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use client::survey::keyspaces::{self, KeyspaceSummary};
@@ -27,8 +29,6 @@ use tabled::Table;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use super::quorum::availability::Availability;
-use super::quorum::cluster_status::{ClusterStatus, Endpoints};
 use crate::advice::Advice;
 use crate::node_names::NodeNames;
 use crate::output::{exit_code, is_json, print_json};

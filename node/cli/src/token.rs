@@ -9,7 +9,7 @@ use archive::Timestamp;
 use base::clock::unix_time;
 use clap::{Args, Subcommand};
 use client::admin::{AdminClient, Call, calls};
-use client::survey::admin::AdminCredentials;
+use client::admin_http::AdminCredentials;
 use client::survey::cluster_status::Endpoints;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::json;

@@ -11,7 +11,7 @@ use anyhow::{Result, ensure};
 use base::format::pluralize;
 use clap::{Args, ValueEnum};
 use client::admin::AdminClient;
-use client::survey::admin::{AdminCredentials, keyspace_of};
+use client::admin_http::{AdminCredentials, keyspace_of};
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use serde::Serialize;

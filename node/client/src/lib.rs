@@ -1,6 +1,7 @@
 //! # `client`: the client side of Synod's own tools
 //!
 //! * [`admin`]: typed calls to the admin API, with failover and retries
+//! * [`admin_http`]: single HTTP requests to one node's admin port
 //! * [`connection`]: connections to one node, with TLS and login
 //! * [`survey`]: queries all nodes and combines their responses
 //!
@@ -11,5 +12,6 @@
 extern crate base;
 
 pub mod admin;
+pub mod admin_http;
 pub mod connection;
 pub mod survey;

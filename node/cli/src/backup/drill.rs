@@ -7,7 +7,7 @@ use admin_api::drill::{DrillSuccess, HASH_PATH, PATH};
 use anyhow::{Context, Result, anyhow, bail};
 use archive::{ArchiveReader, Comparison, History, Progress, StateHash};
 use clap::Args;
-use client::survey::admin::{RequestError, request};
+use client::admin_http::{RequestError, request};
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::placement::{allows, regions_of};
 use serde_json::json;

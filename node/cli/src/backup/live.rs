@@ -6,7 +6,7 @@ use std::time::Instant;
 use anyhow::{Result, anyhow};
 use archive::{BucketUrl, HistoryId, RunningCluster};
 use client::admin::{AdminClient, calls};
-use client::survey::admin::{in_keyspace, split_keyspace};
+use client::admin_http::{in_keyspace, split_keyspace};
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use settings::keyspace::DEFAULT;
 use status::{KeyspaceStatus, PlacementStatus};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow};
 use archive::HistoryId;
 use client::admin::{AdminClient, calls};
-use client::survey::admin::{in_keyspace, split_keyspace};
+use client::admin_http::{in_keyspace, split_keyspace};
 use client::survey::cluster_status::Endpoints;
 use serde::Deserialize;
 use settings::keyspace::DEFAULT;

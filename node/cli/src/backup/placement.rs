@@ -20,11 +20,10 @@ use quorum::{Configuration, Proposal};
 use settings::keyspace::{DEFAULT, check_name};
 use storage::machine::CopyProgress;
 
+use crate::change::comparison::ConfigComparison;
+use crate::change::steps::Reconfiguration;
 use crate::keyspace::{KeyspaceSpec, PlacementChoice, PlacementOptions, reads};
 use crate::keyspace_client::AdminTarget;
-use crate::quorum::apply::check_risks;
-use crate::quorum::comparison::ConfigComparison;
-use crate::quorum::steps::Reconfiguration;
 use crate::restore::{inherit_placement, is_unwritten_restore};
 use crate::risk::RiskKind;
 
@@ -290,7 +289,7 @@ impl RestorePlacement {
                 assessment: Some(&Assessment::of_new_keyspace(name, before, &after, &down).report(name)),
                 accept,
             };
-            check_risks(&comparison, false)?;
+            comparison.check_risks(false)?;
             Ok(after)
         };
         let setting = format!("quorum system '{}'", archived.configuration.spec());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use admin_api::certificates::{LoadedCertificate, LoadedCertificates, PATH};
 use anyhow::{Result, anyhow};
-use client::survey::admin::{RequestError, get};
+use client::admin_http::{RequestError, get};
 use client::survey::cluster_status::{ClusterStatus, DEFAULT_ENDPOINT};
 use control::verdict::CertificateKind;
 use layout::ClusterDirectory;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use admin_api::certificates::{CLIENT_HISTORY_SECONDS, CLIENTS_PATH, RecentClient};
 use anyhow::{Context, Result, ensure};
-use client::survey::admin::{AdminCredentials, request};
+use client::admin_http::{AdminCredentials, request};
 use quorum::NodeId;
 
 use super::loaded::ClusterReport;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail, ensure};
-use client::survey::admin::AdminCredentials;
+use client::admin_http::AdminCredentials;
 use layout::{ClusterDirectory, Rotation, RotationStep, TOKEN_FILE};
 use quorum::NodeId;
 use serde_json::json;

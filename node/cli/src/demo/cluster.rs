@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use archive::BucketUrl;
-use client::survey::admin::get;
+use client::admin_http::get;
 use layout::NodeLayout;
 use quorum::NodeId;
 use relay::Relay;

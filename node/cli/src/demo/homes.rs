@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use admin_api::keyspaces::KeyspaceRequest;
 use anyhow::{Result, anyhow, bail};
-use client::survey::admin::{AdminCredentials, get, post};
+use client::admin_http::{AdminCredentials, get, post};
 use serde_json::{Value, json};
 use status::KeyspaceStatus;
 use tabled::builder::Builder;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use base::random::{Random, random_u64};
-use client::survey::admin::{AdminCredentials, get, post};
+use client::admin_http::{AdminCredentials, get, post};
 use quorum::local_reads::{DEFAULT_MAX_ROUND_TRIP, LocalReadModel};
 use serde_json::{Value, json};
 use status::NodeStatus;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use admin_api::maintenance::{PATH, PermitRequest, PermitStatus, RESPONSE_TIMEOUT, StopPreview};
 use anyhow::{Context, Result, anyhow};
-use client::survey::admin::{AdminCredentials, request};
+use client::admin_http::{AdminCredentials, request};
 use serde_json::Value;
 use status::NodeStatus;
 use storage::machine::PermitKind;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Result;
-use client::survey::admin::{fetch, get};
+use client::admin_http::{fetch, get};
 use client::survey::cluster_status::ClusterStatus;
 use quorum::NodeId;
 use settings::keyspace::DEFAULT;

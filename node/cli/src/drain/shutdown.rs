@@ -10,7 +10,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use admin_api::drain::{INTENT_LIFETIME, INTENT_PATH, StopIntent};
-use client::survey::admin::{RequestError, get, post};
+use client::admin_http::{RequestError, get, post};
 use client::survey::cluster_status::ClusterStatus;
 use quorum::NodeId;
 use status::{MemberStatus, NodeStatus};

@@ -10,8 +10,8 @@ use std::path::Path;
 
 use admin_api::certificates::{LoadedCertificate, LoadedCertificates, PATH};
 use anyhow::{Result, bail};
+use client::admin_http::{RequestError, get, get_unverified};
 use client::connection::ConnectError;
-use client::survey::admin::{RequestError, get, get_unverified};
 use client::survey::cluster_status::Endpoints;
 use control::verdict::CertificateKind;
 use layout::inspect::CertificateSummary;

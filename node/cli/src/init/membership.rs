@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
+use client::admin_http::split_keyspace;
 use client::connection::TlsOptions;
-use client::survey::admin::split_keyspace;
 use client::survey::cluster_status::{ClusterStatus, ENDPOINTS_VARIABLE, Endpoints};
 use layout::ClusterDirectory;
 use quorum::Configuration;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use client::admin::calls;
-use client::survey::admin::in_keyspace;
+use client::admin_http::in_keyspace;
 use control::comparison::{ComparisonStatus, Standing};
 use quorum::NodeId;
 use serde_json::json;

@@ -22,10 +22,9 @@ use super::logins::{LOGIN_FLAGS, LostLoginError, NewKeyspace};
 use super::placement::{PlacementChoice, PlacementOptions, backup_warning};
 use super::protection::{Protection, ProtectionOptions, describe_closed};
 use super::{reads, regions};
+use crate::change::comparison::ConfigComparison;
 use crate::keyspace_client::AdminTarget;
 use crate::output::print_step;
-use crate::quorum::apply::check_risks;
-use crate::quorum::comparison::ConfigComparison;
 use crate::quorum::read_modes::{self, DEFAULT_WRITE_RATE, WriteOptions};
 use crate::quorum::target::target;
 use crate::risk::RiskKind;
@@ -376,7 +375,7 @@ impl<'a> KeyspaceSpec<'a> {
             self.print("info", &text);
         }
         // The dry run of a migration must reject everything that the real run would reject.
-        check_risks(&comparison, self.dry_run && !self.for_restore)
+        comparison.check_risks(self.dry_run && !self.for_restore)
     }
 }
 

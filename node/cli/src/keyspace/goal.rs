@@ -19,12 +19,11 @@ use serde_json::json;
 use status::{GoalStatus, NodeStatus};
 
 use super::regions;
+use crate::change::comparison::ConfigComparison;
+use crate::change::outcome;
+use crate::change::request::fetch_assessment;
 use crate::keyspace_client::{AdminTarget, KeyspaceClient, end_goal_request};
 use crate::output::{print_step, print_step_with};
-use crate::quorum::apply::check_risks;
-use crate::quorum::change_client::fetch_assessment;
-use crate::quorum::comparison::ConfigComparison;
-use crate::quorum::outcome;
 use crate::risk::{RiskKind, UnacceptedRisksError};
 
 /// How long a command waits for the leader to put the goal in force.
@@ -166,7 +165,7 @@ impl GoalRequest<'_> {
                 accept: &accept,
             };
             comparison.print(false);
-            check_risks(&comparison, self.dry_run)?;
+            comparison.check_risks(self.dry_run)?;
         }
         self.check_region_risk(&live, &after)?;
         if self.goal.home.is_none() && live.most_current().home.is_empty() {

@@ -30,9 +30,9 @@ pub(super) use protection::hash_password;
 
 use settings::keyspace::check_name;
 
+use crate::change::outcome;
 use crate::keyspace_client::{AdminTarget, KeyspaceClient};
 use crate::output::{exit_code, invalid_usage, print_step, print_step_with};
-use crate::quorum::outcome;
 use client_ca::ClientCaArgs;
 use compare::CompareArgs;
 use create::CreateArgs;

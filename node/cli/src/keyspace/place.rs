@@ -22,12 +22,11 @@ use status::{KeyspaceStatus, PlacementStatus};
 
 use super::placement::{PlacementOptions, backup_warning};
 use super::regions;
+use crate::change::comparison::ConfigComparison;
+use crate::change::membership::MembershipTracker;
+use crate::change::outcome;
 use crate::keyspace_client::{AdminTarget, KeyspaceClient};
 use crate::output::{is_json, print_step, print_step_with};
-use crate::quorum::apply::check_risks;
-use crate::quorum::comparison::ConfigComparison;
-use crate::quorum::membership::MembershipTracker;
-use crate::quorum::outcome;
 use crate::risk::RiskKind;
 
 /// How often the command checks the progress of the move.
@@ -164,7 +163,7 @@ impl PlaceArgs {
             accept: &accept,
         };
         comparison.print(false);
-        check_risks(&comparison, self.dry_run)
+        comparison.check_risks(self.dry_run)
     }
 }
 

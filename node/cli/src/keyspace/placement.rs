@@ -6,7 +6,7 @@ use admin_api::keyspaces::InitialPlacement;
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 use client::admin::calls;
-use client::survey::admin::split_keyspace;
+use client::admin_http::split_keyspace;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use client::survey::placement::{CLUSTER_BACKUP, NO_BACKUP, allows, backup_of, describe_regions, regions_of};
 use quorum::{Configuration, Proposal, SystemSpec};

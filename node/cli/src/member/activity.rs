@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use client::survey::admin::keyspace_of;
+use client::admin_http::keyspace_of;
 use client::survey::availability::Availability;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use paxos::MemberId;

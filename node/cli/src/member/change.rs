@@ -3,7 +3,7 @@
 
 use anyhow::{Error, Result, bail};
 use base::text::trimmed;
-use client::survey::admin::keyspace_of;
+use client::admin_http::keyspace_of;
 use client::survey::cluster_status::ClusterStatus;
 use control::advertise::swap_addresses;
 use control::assessment::Risk;
@@ -13,8 +13,8 @@ use status::ConnectionErrorStatus;
 
 use super::editor::MemberEditor;
 use super::{SystemChangeOptions, UpdateArgs, departed};
-use crate::quorum::apply::ConfigurationChange;
-use crate::quorum::learners::{PromotionAdvice, cluster_view, keeps_a_leader};
+use crate::change::ConfigurationChange;
+use crate::change::learners::{PromotionAdvice, cluster_view, keeps_a_leader};
 use crate::quorum::target::with_system;
 use crate::risk::UnacceptedRisksError;
 

@@ -3,7 +3,7 @@
 use anyhow::{Result, bail, ensure};
 use base::text::trimmed;
 use client::admin::AdminClient;
-use client::survey::admin::{in_keyspace, keyspace_of};
+use client::admin_http::{in_keyspace, keyspace_of};
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use quorum::Member;
 use settings::keyspace::DEFAULT;

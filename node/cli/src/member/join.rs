@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail};
 use base::text::trimmed;
-use client::survey::admin::keyspace_of;
+use client::admin_http::keyspace_of;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use client::survey::placement;
 use control::assessment::adopt_current_region;
@@ -17,9 +17,9 @@ use super::activity::{self, MemberActivity};
 use super::editor::{MemberEditor, NewMember};
 use super::revocation::fetch_revoked;
 use super::{AddArgs, JoinArgs, ReplaceArgs, change_member};
+use crate::change::reconfigure;
 use crate::keyspace_client::KeyspaceClient;
 use crate::output::{is_json, print_step, print_step_with};
-use crate::quorum::apply::reconfigure;
 
 pub(super) fn add(add: &AddArgs) -> Result<()> {
     let (options, name) = (&add.options, trimmed(&add.name));

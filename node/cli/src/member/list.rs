@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
+use client::survey::cluster_status::ClusterStatus;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use quorum::NodeId;
 use serde_json::{Value, json};
@@ -10,7 +11,6 @@ use tabled::settings::Style;
 
 use crate::node_names::node_cell;
 use crate::output::{is_json, print_json};
-use crate::quorum::cluster_status::ClusterStatus;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {

@@ -16,11 +16,11 @@ use std::slice;
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
+use client::survey::cluster_status::ClusterStatus;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use quorum::{Configuration, Role};
 
-use super::quorum::apply::{ReconfigureOptions, reconfigure};
-use super::quorum::cluster_status::ClusterStatus;
+use crate::change::{ReconfigureOptions, reconfigure};
 use crate::output::exit_code;
 use editor::MemberEditor;
 

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use archive::Timestamp;
 use clap::Args;
 use client::admin::{AdminClient, calls};
-use client::survey::admin::AdminCredentials;
+use client::admin_http::AdminCredentials;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use formats::pem;
 use quorum::NodeId;

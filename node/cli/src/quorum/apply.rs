@@ -1,39 +1,25 @@
 //! `synod quorum apply`: changes a cluster's configuration.
 
-use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow};
 use clap::Args;
-use client::admin::AdminClient;
-use client::survey::admin::{AdminCredentials, keyspace_of};
-use client::survey::cluster_status::Endpoints;
-use client::survey::keyspace_endpoints::KeyspaceEndpoints;
-use control::assessment::Risk;
+use client::admin_http::keyspace_of;
+use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use control::export::{FileChange, Origin, check_settings_file};
-use control::join::find_removed_quorum;
 use formats::text;
-use quorum::{ChangeObstacle, Configuration, Member, SystemSpec};
-
+use quorum::{Configuration, SystemSpec};
+use settings::document;
 use settings::keyspace::DEFAULT;
-use settings::{document, parse_duration};
-use status::GoalStatus;
 
-use super::availability::Availability;
-use super::change_client::{default_endpoints, fetch_assessment};
-use super::cluster_status::ClusterStatus;
-use super::comparison::ConfigComparison;
-use super::learners::{PromotionAdvice, cluster_view};
-use super::show::activation_status;
-use super::steps::Reconfiguration;
 use super::target::{is_settings_file, string_value, system_text, target_with_chooser, with_system};
-use super::{export, grid, lost_voters, origin, outcome, region_names};
-use crate::keyspace_client::end_goal;
-use crate::output::{exit_code, invalid_usage, is_json, print_step};
-use crate::risk::{RiskKind, UnacceptedRisksError};
+use super::{export, lost_voters, origin};
+use crate::change::learners::{PromotionAdvice, cluster_view};
+use crate::change::request::default_endpoints;
+use crate::change::{ConfigurationChange, ReconfigureOptions};
+use crate::output::{exit_code, invalid_usage};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -82,21 +68,6 @@ pub(super) struct ApplyArgs {
     dry_run: bool,
     #[command(flatten)]
     common: ReconfigureOptions,
-}
-
-/// The options that all reconfigurations share, including those of `synod member`.
-#[derive(Debug, Args)]
-pub(crate) struct ReconfigureOptions {
-    #[command(flatten)]
-    pub(crate) credentials: AdminCredentials,
-    /// Accepts a risk; may be repeated
-    #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
-    pub(crate) accept: Vec<RiskKind>,
-    /// How long to wait for the change to finish. After that the command fails, and running it again resumes the change
-    #[arg(long, alias = "patience", value_name = "TIME", value_parser = parse_duration, default_value = "1h")]
-    pub(crate) wait: Duration,
-    #[command(flatten)]
-    pub(crate) admin: KeyspaceEndpoints,
 }
 
 pub(super) fn run(apply: &ApplyArgs) -> ExitCode {
@@ -234,176 +205,6 @@ fn update_origin(path: &Path, text: &str, change: &FileChange<'_>, nodes: &Endpo
 /// Returns whether the lost nodes of a recovery may have yet to rejoin. Only the status of `default` shows that.
 fn may_await_rejoin(nodes: &Endpoints) -> bool {
     !ClusterStatus::fetch(&default_endpoints(nodes)).is_ok_and(|default| default.most_current().recovery.is_none())
-}
-
-/// Shows how `after` would affect the cluster, and then reconfigures the cluster unless this is a dry run. A survival
-/// goal is kept.
-pub(crate) fn reconfigure(
-    live: &ClusterStatus,
-    after: &Configuration,
-    options: &ReconfigureOptions,
-    dry_run: bool,
-) -> Result<()> {
-    let change = ConfigurationChange {
-        live,
-        after,
-        system: None,
-        removed: &[],
-        options,
-        dry_run,
-    };
-    change.run()
-}
-
-/// A change that the administrator has asked for.
-pub(crate) struct ConfigurationChange<'a> {
-    pub(crate) live: &'a ClusterStatus,
-    pub(crate) after: &'a Configuration,
-    /// The quorum system as written, if the administrator has chosen it. That ends a survival goal.
-    pub(crate) system: Option<&'a str>,
-    /// The nodes whose removal the command waits for, even if an earlier run has taken them out of the cluster.
-    pub(crate) removed: &'a [Member],
-    pub(crate) options: &'a ReconfigureOptions,
-    pub(crate) dry_run: bool,
-}
-
-impl ConfigurationChange<'_> {
-    /// Shows the effect of the change, and then makes it unless this is a dry run.
-    pub(crate) fn run(&self) -> Result<()> {
-        for warning in region_names::warnings_of_change(self.live.newest(), self.after) {
-            eprintln!("warning: {warning}");
-        }
-        if let Some(warning) = self.bootstrap_warning() {
-            eprintln!("warning: {warning}");
-        }
-        if self.system.is_some_and(grid::is_bare) {
-            grid::print_variants(self.after);
-        }
-        match &self.live.most_current().goal {
-            Some(goal) if self.system.is_some() => self.replace_goal(goal),
-            _ => self.change(false),
-        }
-    }
-
-    /// Returns a warning if the removed initial members could form a second cluster. No member knows their deadlines.
-    fn bootstrap_warning(&self) -> Option<String> {
-        if keyspace_of(&self.live.nodes[0].0).is_some() {
-            return None;
-        }
-
-        let genesis = Configuration::new(self.live.most_current().genesis.clone()?).ok()?;
-        let removed = find_removed_quorum(&genesis, self.live.newest(), self.after);
-        if removed.is_empty() {
-            return None;
-        }
-
-        let names = Vec::from_iter(removed.iter().map(|member| member.name.as_str()));
-        Some(format!(
-            "after this change, a quorum of the initial members has left the cluster ({}). On empty disks, \
-             `synod bootstrap`, or a --bootstrap deadline that has not passed, would make them a second cluster with \
-             the same ID. Disable their services before you wipe them",
-            names.join(", ")
-        ))
-    }
-
-    /// Reconfigures a cluster that has a survival goal to an explicit quorum system, which ends the goal.
-    fn replace_goal(&self, goal: &GoalStatus) -> Result<()> {
-        let options = self.options;
-        if self.dry_run {
-            // In JSON, a dry run prints one object only.
-            eprintln!("this change would end the survival goal ({goal})");
-        } else if self.live.newest().is_same(self.after) {
-            end_goal(&options.admin, &options.credentials)?;
-        }
-        self.change(true)?;
-        if !self.dry_run {
-            // The change has ended the goal, unless the leader happened to derive the same system first.
-            end_goal(&options.admin, &options.credentials)?;
-            let text = format!("the survival goal ({goal}) has ended: the quorum system is no longer derived from it");
-            print_step("goal_ended", &text);
-        }
-        Ok(())
-    }
-
-    fn change(&self, ends_goal: bool) -> Result<()> {
-        let (live, after, options, dry_run) = (self.live, self.after, self.options, self.dry_run);
-        let before = live.newest();
-        let mut following = Vec::new();
-        if before.is_same(after) {
-            if dry_run || !is_json() {
-                let text = format!(
-                    "epoch {} is that configuration already: {}",
-                    before.epoch(),
-                    activation_status(live)
-                );
-                print_step("unchanged", &text);
-            }
-        } else {
-            let round_trips = live.round_trips();
-            let assessment = fetch_assessment(live, &options.admin, &options.credentials, after, ends_goal)?;
-            let mut accept = options.accept.clone();
-            // A node's assessment already takes the goal of each keyspace into account.
-            if assessment.is_none() && live.most_current().accepts_region_risk() && !ends_goal {
-                accept.push(RiskKind::OneRegion);
-            }
-            let comparison = ConfigComparison {
-                before,
-                after,
-                round_trips: &round_trips,
-                down: &Availability::evaluate(live).unavailable(),
-                assessment: assessment.as_ref(),
-                accept: &accept,
-            };
-            comparison.print(dry_run);
-            check_risks(&comparison, dry_run)?;
-            following.extend(comparison.following().iter().flat_map(|it| it.keyspaces.clone()));
-        }
-        if dry_run {
-            return Ok(());
-        }
-        let way = Reconfiguration {
-            polled: &live.known_endpoints(&options.admin),
-            targets: &options.admin,
-            credentials: &options.credentials,
-            accept: &options.accept,
-            ends_goal,
-            timeout: options.wait,
-        };
-        way.run_removing(before, live.previous().as_ref().unwrap_or(before), after, self.removed)?;
-
-        // A command that resumes a change has no assessment, and so does not know which keyspaces have followed.
-        let is_resumed = before.is_same(after);
-        if is_resumed && !is_json() && keyspace_of(&live.nodes[0].0).is_none() {
-            let mut client = AdminClient::new(way.polled, &options.credentials);
-            outcome::Outcomes::fetch_all(way.polled, &mut client).print();
-        } else if is_resumed || outcome::changes_quorums(before, after) {
-            outcome::print(way.polled, &following);
-        }
-        Ok(())
-    }
-}
-
-/// Fails if the change is invalid, or has risks that are not accepted. New voters are not an obstacle, because they
-/// join as learners first.
-pub(crate) fn check_risks(change: &ConfigComparison<'_>, dry_run: bool) -> Result<()> {
-    for obstacle in change.after.obstacles(change.before) {
-        if !matches!(obstacle, ChangeObstacle::Risk { .. } | ChangeObstacle::Unready { .. }) {
-            bail!("rejected: {obstacle}");
-        }
-    }
-    let open = change.open_findings();
-    if let Some(finding) = open.iter().find(|finding| finding.accept_risk.is_none()) {
-        bail!("rejected: {}", finding.reason);
-    }
-    if open.is_empty() || dry_run {
-        return Ok(());
-    }
-    let keyspaces: BTreeSet<&String> = open.iter().flat_map(|finding| &finding.keyspaces).collect();
-    bail!(UnacceptedRisksError {
-        risks: Risk::covering(open.iter().filter_map(|finding| finding.accept_risk)),
-        keyspaces: keyspaces.into_iter().cloned().collect(),
-        reasons: open.iter().map(|finding| finding.reason.clone()).collect(),
-    })
 }
 
 /// Returns the name and the TOML text of the requested configuration.

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use quorum::latency::LatencyPrediction;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Phase, QuorumSystem, TooManySetsError};
 use serde_json::{Value, json};
@@ -94,7 +95,7 @@ fn report_tolerance(
 }
 
 /// Returns the description of a configuration as JSON.
-pub(super) fn to_json(configuration: &Configuration) -> Value {
+pub(crate) fn to_json(configuration: &Configuration) -> Value {
     let phases = [("phase1", Phase::One), ("phase2", Phase::Two)].map(|(key, phase)| {
         let tolerances = FailureDomain::ALL.map(|domain| {
             let units = configuration.units(domain);
@@ -136,3 +137,23 @@ pub(super) fn to_json(configuration: &Configuration) -> Value {
         "hazards": hazards,
     })
 }
+
+/// Formats microseconds as milliseconds.
+pub(crate) fn format_millis(micros: u64) -> String {
+    format!("{:.1} ms", micros as f64 / 1000.0)
+}
+
+/// Returns the predictions as JSON, with times in milliseconds.
+pub(crate) fn predictions_json(predictions: &[LatencyPrediction]) -> Value {
+    let to_ms = |micros: Option<u64>| micros.map(|micros| micros as f64 / 1000.0);
+    let entries = predictions.iter().map(|prediction| {
+        json!({
+            "region": prediction.region,
+            "leader": prediction.leader,
+            "commit_ms": to_ms(prediction.commit),
+            "election_ms": to_ms(prediction.election),
+        })
+    });
+    Value::Array(entries.collect())
+}
+

@@ -38,7 +38,7 @@ pub(super) enum GridShapeError {
 }
 
 /// Returns whether `system` asks for a grid without giving its shape.
-pub(super) fn is_bare(system: &str) -> bool {
+pub(crate) fn is_bare(system: &str) -> bool {
     trimmed(system) == "grid"
 }
 
@@ -50,7 +50,7 @@ pub(super) fn choose(configuration: &Configuration) -> Result<SystemSpec, GridSh
 }
 
 /// Prints the variants among which [`choose`] has chosen.
-pub(super) fn print_variants(chosen: &Configuration) {
+pub(crate) fn print_variants(chosen: &Configuration) {
     let mut table = Builder::default();
     table.push_record([
         "variant",

@@ -8,7 +8,7 @@ use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use control::recovery::follow_demotions;
 use quorum::Member;
 
-use super::change_client::default_endpoints;
+use crate::change::request::default_endpoints;
 
 /// Returns the members of a blocked keyspace with its lost voters as learners, if it has any.
 pub(super) fn find_members(keyspace: &ClusterStatus, nodes: &Endpoints) -> Option<Vec<Member>> {

@@ -1,24 +1,18 @@
 //! `synod quorum`: checks, plans, shows and changes quorum systems.
 
-pub(crate) mod apply;
-pub(crate) mod change_client;
+mod apply;
 mod check;
-pub(crate) mod comparison;
-mod describe;
+pub(crate) mod describe;
 mod export;
-mod grid;
-pub(crate) mod learners;
+pub(crate) mod grid;
 mod lost_voters;
-pub(crate) mod membership;
 mod origin;
-pub(crate) mod outcome;
 mod plan;
 mod plan_table;
 pub(crate) mod read_modes;
 pub(crate) mod region_names;
 mod show;
-pub(crate) mod steps;
-mod survival;
+pub(crate) mod survival;
 pub(crate) mod target;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -26,8 +20,6 @@ pub(crate) mod testing;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use client::survey::estimate;
-pub(crate) use client::survey::{availability, cluster_status};
 
 /// Shows, checks, plans and changes quorum systems
 #[derive(Debug, Args)]

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
-use client::survey::admin::keyspace_of;
+use client::admin_http::keyspace_of;
+use client::survey::cluster_status::ClusterStatus;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use client::survey::reads::writes_per_second;
 use quorum::latency::RoundTrips;
@@ -17,7 +18,6 @@ use serde_json::json;
 use settings::{document, genesis, parse_duration};
 use status::ReadsStatus;
 
-use super::cluster_status::ClusterStatus;
 use super::plan_table::{commands, table};
 use super::read_modes::{DEFAULT_WRITE_RATE, WriteOptions};
 use crate::output::{fail, failure_json, is_json, print_json};

@@ -10,7 +10,7 @@ use settings::keyspace::DEFAULT;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use super::comparison::format_millis;
+use super::describe::format_millis;
 use super::plan::PlanInput;
 use super::read_modes;
 

@@ -10,7 +10,7 @@ use tabled::builder::Builder;
 use tabled::settings::object::Columns;
 use tabled::settings::{Alignment, Style};
 
-use super::comparison::format_millis;
+use super::describe::format_millis;
 
 /// The number of writes per second to assume if no rate was measured.
 pub(crate) const DEFAULT_WRITE_RATE: f64 = 1.0;

@@ -29,7 +29,7 @@ pub(super) fn of(configuration: &Configuration) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the warnings for a change. One that only corrects a spelling to that of other members has none.
-pub(super) fn warnings_of_change(before: &Configuration, after: &Configuration) -> Vec<String> {
+pub(crate) fn warnings_of_change(before: &Configuration, after: &Configuration) -> Vec<String> {
     let has_new_region = of(after).any(|region| of(before).all(|known| known != region));
     warnings(of(before).filter(|_| has_new_region).chain(of(after)))
 }

@@ -4,17 +4,18 @@ use std::fmt::Write;
 use std::process::ExitCode;
 
 use clap::Args;
-use client::survey::admin::keyspace_of;
+use client::admin_http::keyspace_of;
+use client::survey::availability::Availability;
+use client::survey::cluster_status::ClusterStatus;
+use client::survey::estimate::predict;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use serde_json::{Value, json};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use super::availability::Availability;
-use super::cluster_status::ClusterStatus;
-use super::comparison::{format_millis, predictions_json};
-use super::estimate::predict;
-use super::{describe, export};
+use super::describe::{self, format_millis, predictions_json};
+use super::export;
+use crate::change::activation_status;
 use crate::node_names::node_cell;
 use crate::output::{fail, is_json, print_json, print_result};
 
@@ -126,16 +127,6 @@ fn format_node_count(nodes: usize) -> String {
     match nodes {
         1 => "1 node".to_owned(),
         _ => format!("{nodes} nodes"),
-    }
-}
-
-/// Describes whether the newest configuration is in force yet.
-pub(super) fn activation_status(live: &ClusterStatus) -> String {
-    let (from, chosen) = (live.newest_from(), live.chosen());
-    if chosen + 1 >= from {
-        format!("in force since slot {from}")
-    } else {
-        format!("chosen; takes effect at slot {from}, after {} more", from - chosen - 1)
     }
 }
 

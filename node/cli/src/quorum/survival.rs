@@ -6,20 +6,20 @@ use quorum::resilience::FailureDomain;
 use quorum::{Configuration, NodeSet, QuorumSystem};
 
 /// How many losses of one kind leave a quorum of both phases and a possible leader. Displayed as `9 of 10`.
-pub(super) struct SurvivedLosses {
+pub(crate) struct SurvivedLosses {
     pub(super) survived: usize,
     total: usize,
 }
 
 impl SurvivedLosses {
     /// Counts the losses of one node, zone or region.
-    pub(super) fn of_domain(configuration: &Configuration, domain: FailureDomain) -> SurvivedLosses {
+    pub(crate) fn of_domain(configuration: &Configuration, domain: FailureDomain) -> SurvivedLosses {
         let units = configuration.units(domain);
         SurvivedLosses::count(configuration, &Vec::from_iter(units.iter().map(|unit| unit.members)))
     }
 
     /// Counts the losses of two voters.
-    pub(super) fn of_pairs(configuration: &Configuration) -> SurvivedLosses {
+    pub(crate) fn of_pairs(configuration: &Configuration) -> SurvivedLosses {
         let voters = configuration.universe();
         let mut pairs = Vec::new();
         for one in voters {

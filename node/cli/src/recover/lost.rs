@@ -4,15 +4,15 @@ use std::process::ExitCode;
 
 use admin_api::recovery::{RecoverRequest, RecoverResponse, RecoveredKeyspace};
 use client::admin::{AdminClient, calls};
+use client::survey::cluster_status::Endpoints;
 use control::recovery::RecoveryRisk;
 use settings::keyspace::DEFAULT;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
+use crate::change::outcome::Outcomes;
 use crate::node_names::NodeNames;
 use crate::output::{fail, print_result_with_advice};
-use crate::quorum::cluster_status::Endpoints;
-use crate::quorum::outcome::Outcomes;
 
 pub(super) fn run(mut client: AdminClient, nodes: &Endpoints, request: &RecoverRequest) -> ExitCode {
     let response = match client.send(&calls::recover(request)) {

@@ -15,7 +15,7 @@ use base::units::parse_duration;
 use clap::builder::ArgPredicate;
 use clap::{ArgGroup, Args, ValueEnum};
 use client::admin::AdminClient;
-use client::survey::admin::AdminCredentials;
+use client::admin_http::AdminCredentials;
 use client::survey::cluster_status::Endpoints;
 use control::recovery::RecoveryRisk;
 use settings::keyspace::DEFAULT;

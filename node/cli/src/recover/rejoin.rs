@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use admin_api::recovery::{RejoinRequest, RejoinResponse};
 use anyhow::{Result, bail};
 use client::admin::{AdminClient, AdminError, FailureKind, calls};
+use client::survey::cluster_status::Endpoints;
 
+use crate::change::outcome::Outcomes;
 use crate::output::print_result;
-use crate::quorum::cluster_status::Endpoints;
-use crate::quorum::outcome::Outcomes;
 
 /// The bounds of the pause between two requests. It grows with the wait, because each request polls all keyspaces.
 const MIN_PAUSE: Duration = Duration::from_millis(300);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use client::survey::admin::{get, split_keyspace};
+use client::admin_http::{get, split_keyspace};
 use serde::de::DeserializeOwned;
 use settings::keyspace::check_name;
 use status::{KeyspaceStatus, NodeStatus};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::survey::admin::keyspace_of;
+use client::admin_http::keyspace_of;
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::keyspaces::KeyspaceSummary;
 use quorum::{Member, NodeId};

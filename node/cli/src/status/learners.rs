@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use client::survey::admin::keyspace_of;
+use client::admin_http::keyspace_of;
 use client::survey::cluster_status::ClusterStatus;
 use quorum::{Member, Role};
 use serde::Serialize;
 use status::{Abstention, MemberFitError};
 
-use crate::quorum::learners::{awaits_promotion, promote_command};
+use crate::change::learners::{awaits_promotion, promote_command};
 
 /// The learners of the cluster that could become voters. This is also the JSON field `promotion`.
 #[derive(Debug, PartialEq, Eq, Serialize)]

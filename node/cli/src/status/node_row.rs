@@ -1,14 +1,14 @@
 //! The table of nodes, which has a row for each given endpoint and for each member.
 
-use client::survey::admin::RequestError;
+use client::admin_http::RequestError;
+use client::survey::availability::Availability;
+use client::survey::cluster_status::ClusterStatus;
 use quorum::NodeId;
 use serde::Serialize;
 use status::{Abstention, MemoryStatus, NodeStatus, Role};
 use tabled::Tabled;
 
 use crate::node_names::{NodeNames, node_cell};
-use crate::quorum::availability::Availability;
-use crate::quorum::cluster_status::ClusterStatus;
 
 const OLD_DATA_DIRECTORY: &str = "does not vote: old data directory, from an earlier membership";
 const UNREACHABLE: &str = "unreachable";

@@ -1,6 +1,6 @@
 //! What `synod status` shows of placed keyspaces.
 
-use client::survey::admin::RequestError;
+use client::admin_http::RequestError;
 use client::survey::cluster_status::Endpoints;
 use client::survey::keyspaces::KeyspaceSummary;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use admin_api::diagnostics::{self, Diagnostics};
 use anyhow::{Result, bail};
-use client::survey::admin::{fetch, get, in_keyspace, request};
+use client::admin_http::{fetch, get, in_keyspace, request};
 use serde_json::{Map, Value, json};
 use server::diagnostics::Redactor;
 use settings::keyspace::DEFAULT;

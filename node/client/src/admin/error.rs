@@ -8,7 +8,7 @@ use admin_api::{FailureBody, FailureOutcome};
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
-use crate::survey::admin::{PLACED_ELSEWHERE, RequestError, TextResponse};
+use crate::admin_http::{PLACED_ELSEWHERE, RequestError, TextResponse};
 
 /// Why one endpoint has not served a call.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use storage::machine::{CopyChange, CopyProgress, CopyStep, MirrorRejection};
 
 use super::{AdminClient, AdminError, Call, RETRY_DELAY, calls};
-use crate::survey::admin::{KeyspaceConflictError, in_keyspace};
+use crate::admin_http::{KeyspaceConflictError, in_keyspace};
 
 /// How long a step is retried: a new keyspace must elect its first leader, and leaders may change.
 pub const STEP_RETRY_TIMEOUT: Duration = Duration::from_secs(60);

@@ -23,7 +23,7 @@ use status::KeyspaceStatus;
 pub use usage::ReportError;
 
 use self::call::Scope;
-use crate::survey::admin::{AdminCredentials, exchange, fetch, keyspace_of, split_keyspace};
+use crate::admin_http::{AdminCredentials, exchange, fetch, keyspace_of, split_keyspace};
 use crate::survey::cluster_status::Endpoints;
 
 /// The delay before the endpoints are tried again.

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 use thiserror::Error;
 
 use super::AdminClient;
-use crate::survey::admin::{RequestError, download};
+use crate::admin_http::{RequestError, download};
 
 /// The maximum size of a line. It exceeds that of a report whose names all need escaping.
 const MAX_LINE_BYTES: usize = 32 << 20;

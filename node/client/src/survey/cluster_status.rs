@@ -10,8 +10,8 @@ use settings::parse_duration;
 use status::{NodeStatus, SystemChooser};
 use thiserror::Error;
 
-use super::admin::{RequestError, get, split_keyspace};
 use super::discovery::guess_admin_endpoints;
+use crate::admin_http::{RequestError, get, split_keyspace};
 use crate::connection::TlsOptions;
 
 /// The route of a node's status.

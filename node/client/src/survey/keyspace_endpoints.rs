@@ -6,8 +6,8 @@ use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Command, Error, FromArgMatches};
 use settings::keyspace::{DEFAULT, KeyspaceNameError, check_name};
 
-use super::admin::in_keyspace;
 use super::cluster_status::Endpoints;
+use crate::admin_http::in_keyspace;
 
 /// Endpoints that all name the selected keyspace.
 #[derive(Clone, Debug)]

@@ -7,11 +7,11 @@ use control::verdict::{Compliance, KeyspaceVerdict, State, Verdict};
 use settings::keyspace::DEFAULT;
 use status::{Abstention, BackupStatus, KeyspaceStatus, MigrationStatus, NodeStatus, RequestSummary};
 
-use super::admin::{get, split_keyspace};
 use super::availability::{Availability, describe_tolerance};
 use super::cluster_status::ClusterStatus;
 use super::verdict::{CANNOT_ELECT, describe_abstentions, describe_writes};
 use super::{placement, region};
+use crate::admin_http::{get, split_keyspace};
 
 /// The maximum number of keyspaces that are queried concurrently.
 const MAX_CONCURRENT_QUERIES: usize = 16;

@@ -2,7 +2,6 @@
 //!
 //! * [`cluster_status`]: the status of the given nodes and of the other members
 //! * [`keyspace_endpoints`]: endpoints for commands that act on one keyspace
-//! * [`admin`]: requests to a node's admin port
 //! * [`keyspaces`]: a summary of each keyspace
 //! * [`verdict`]: the verdict over all keyspaces
 //! * [`placement`]: the regions that a keyspace is restricted to
@@ -13,7 +12,6 @@
 //! * [`discovery`]: the likely admin addresses of members that the caller did not name
 //! * [`region`]: whether the loss of one region could lose acknowledged writes
 
-pub mod admin;
 pub mod availability;
 pub mod cluster_status;
 pub mod connections;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-use super::admin::{AdminCredentials, get, post};
+use crate::admin_http::{AdminCredentials, get, post};
 use crate::connection::{ConnectError, channel, dial};
 
 /// Longer than any test may run.

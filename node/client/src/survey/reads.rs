@@ -8,8 +8,8 @@ use quorum::latency::RoundTrips;
 use quorum::local_reads::{LocalReadModel, ReadModeComparison};
 use status::{NodeStatus, RequestSummary};
 
-use super::admin::get;
 use super::cluster_status::ClusterStatus;
+use crate::admin_http::get;
 
 /// Compares both read modes for clients in each region, given the current members and leader. Returns `None` if there
 /// is no leader.

@@ -8,9 +8,9 @@ use control::verdict::{AbsentMember, KeyspaceVerdict, State, Verdict};
 use settings::keyspace::DEFAULT;
 use status::MigrationStatus;
 
-use super::admin::{RequestError, get, split_keyspace};
 use super::cluster_status::ClusterStatus;
 use super::connections::correct_verdict;
+use crate::admin_http::{RequestError, get, split_keyspace};
 
 /// The summary line names at most this many keyspaces.
 const MAX_NAMES: usize = 3;

@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use base::clock::unix_time;
-use client::survey::admin::TOKEN_VARIABLE;
+use client::admin_http::TOKEN_VARIABLE;
 use settings::token;
 use storage::machine::AdminRole;
 use thiserror::Error;

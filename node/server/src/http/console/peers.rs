@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::survey::admin::get;
+use client::admin_http::get;
 use client::survey::discovery::guess_admin_endpoints;
 use engine::metrics::LastCommit;
 use parking_lot::Mutex;

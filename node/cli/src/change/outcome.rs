@@ -4,7 +4,8 @@ use std::fmt::Display;
 use std::thread;
 
 use client::admin::{AdminClient, calls};
-use client::survey::admin::{in_keyspace, keyspace_of};
+use client::admin_http::{in_keyspace, keyspace_of};
+use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use control::assessment::Assessment;
 use control::fatal_failures::{Effect, fatal_units};
 use control::verdict::{Tolerance, ToleranceCache};
@@ -14,7 +15,6 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use settings::keyspace::DEFAULT;
 
-use super::cluster_status::{ClusterStatus, Endpoints};
 use crate::output::is_json;
 
 /// How many keyspaces are queried at the same time.

@@ -1,8 +1,11 @@
 //! Compares two configurations: latency, fault tolerance, the effect on each member, and obstacles to the change.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use control::assessment::{AssessmentReport, FindingReport, FollowingReport, WarningReport, added_risks};
+use anyhow::{Result, bail};
+use client::survey::estimate::predict;
+use control::assessment::{AssessmentReport, FindingReport, FollowingReport, Risk, WarningReport, added_risks};
 use quorum::latency::{LatencyPrediction, RoundTrips};
 use quorum::resilience::FailureDomain;
 use quorum::{ChangeObstacle, Configuration, NodeId, Phase, QuorumSystem};
@@ -10,12 +13,11 @@ use serde_json::{Value, json};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use super::describe;
-use super::estimate::predict;
-use super::survival::SurvivedLosses;
 use crate::advice::Advice;
 use crate::output::{is_json, write_json};
-use crate::risk::{RiskKind, describe_keyspaces};
+use crate::quorum::describe::{self, format_millis, predictions_json};
+use crate::quorum::survival::SurvivedLosses;
+use crate::risk::{RiskKind, UnacceptedRisksError, describe_keyspaces};
 
 /// The configurations before and after a change.
 pub(crate) struct ConfigComparison<'a> {
@@ -38,6 +40,26 @@ impl ConfigComparison<'_> {
             (true, true) => write_json(format_args!("{:#}", self.json())),
             (true, false) => write_json(self.json()),
         }
+    }
+
+    /// Fails if the change is invalid, or has risks that are not accepted.
+    pub(crate) fn check_risks(&self, dry_run: bool) -> Result<()> {
+        if let Some(obstacle) = self.hard_obstacles().first() {
+            bail!("rejected: {obstacle}");
+        }
+        let open = self.open_findings();
+        if let Some(finding) = open.iter().find(|finding| finding.accept_risk.is_none()) {
+            bail!("rejected: {}", finding.reason);
+        }
+        if open.is_empty() || dry_run {
+            return Ok(());
+        }
+        let keyspaces: BTreeSet<&String> = open.iter().flat_map(|finding| &finding.keyspaces).collect();
+        bail!(UnacceptedRisksError {
+            risks: Risk::covering(open.iter().filter_map(|finding| finding.accept_risk)),
+            keyspaces: keyspaces.into_iter().cloned().collect(),
+            reasons: open.iter().map(|finding| finding.reason.clone()).collect(),
+        })
     }
 
     /// Formats the comparison as a table.
@@ -161,7 +183,7 @@ impl ConfigComparison<'_> {
     }
 
     /// Returns the findings that prevent the change. The command waits for the temporary ones to end.
-    pub(crate) fn open_findings(&self) -> Vec<FindingReport> {
+    fn open_findings(&self) -> Vec<FindingReport> {
         let mut findings = self.findings();
         findings.retain(|finding| !finding.temporary && !self.is_accepted(finding));
         findings
@@ -273,25 +295,6 @@ fn survives(configuration: &Configuration, phase: Phase, domain: FailureDomain) 
         Ok(tolerance) => tolerance.survives.to_string(),
         Err(_) => "too many to count".to_owned(),
     }
-}
-
-/// Formats microseconds as milliseconds.
-pub(crate) fn format_millis(micros: u64) -> String {
-    format!("{:.1} ms", micros as f64 / 1000.0)
-}
-
-/// Returns the predictions as JSON, with times in milliseconds.
-pub(super) fn predictions_json(predictions: &[LatencyPrediction]) -> Value {
-    let to_ms = |micros: Option<u64>| micros.map(|micros| micros as f64 / 1000.0);
-    let entries = predictions.iter().map(|prediction| {
-        json!({
-            "region": prediction.region,
-            "leader": prediction.leader,
-            "commit_ms": to_ms(prediction.commit),
-            "election_ms": to_ms(prediction.election),
-        })
-    });
-    Value::Array(entries.collect())
 }
 
 #[cfg(test)]

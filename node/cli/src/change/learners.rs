@@ -1,13 +1,13 @@
 //! Tells the administrator when a change fails only because it leaves learners unpromoted.
 
 use anyhow::{Error, anyhow};
-use client::survey::admin::keyspace_of;
+use client::admin_http::keyspace_of;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use control::assessment::added_risks;
 use quorum::{Configuration, Member, Role};
 use status::NodeStatus;
 
-use super::change_client::default_endpoints;
+use super::request::default_endpoints;
 use crate::risk::UnacceptedRisksError;
 
 /// Returns whether a member is a learner that may be meant to vote. `cluster` is a status of `default`.

@@ -3,11 +3,10 @@
 use admin_api::reconfigure::{ChangeRequest, ChangeResponse};
 use anyhow::{Result, bail};
 use client::admin::{AdminClient, AdminError, FailureKind, calls};
-use client::survey::admin::{AdminCredentials, split_keyspace};
+use client::admin_http::{AdminCredentials, split_keyspace};
+use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use control::assessment::AssessmentReport;
 use quorum::Configuration;
-
-use super::cluster_status::{ClusterStatus, Endpoints};
 
 /// Returns the endpoints of the keyspace `default` on the same nodes.
 pub(super) fn default_endpoints(nodes: &Endpoints) -> Endpoints {

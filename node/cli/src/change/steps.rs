@@ -10,16 +10,16 @@ use std::time::{Duration, Instant};
 use admin_api::reconfigure::{ChangeRequest, ChangeResponse};
 use anyhow::{Result, anyhow, bail};
 use client::admin::AdminClient;
-use client::survey::admin::{AdminCredentials, keyspace_of, split_keyspace};
+use client::admin_http::{AdminCredentials, keyspace_of, split_keyspace};
+use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use control::steps::{LogProgress, RequestedChange, Step, is_promoted_towards};
 use indicatif::ProgressBar;
 use quorum::{Configuration, Member};
 use serde_json::{Value, json};
 use status::NodeStatus;
 
-use super::change_client;
-use super::cluster_status::{ClusterStatus, Endpoints};
 use super::membership::{MembershipTracker, StuckKeyspace};
+use super::request;
 use crate::output::{is_json, print_step_with};
 use crate::risk::RiskKind;
 
@@ -263,7 +263,7 @@ impl Reconfiguration<'_> {
             dry_run: false,
         };
         let mut node = AdminClient::new(self.targets, self.credentials).at([endpoint]);
-        let response = change_client::send(&mut node, &request)?;
+        let response = request::send(&mut node, &request)?;
         let epoch = configuration.epoch();
         match response {
             ChangeResponse::Chosen { epoch, slot, from_slot } => {
