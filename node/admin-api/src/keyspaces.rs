@@ -64,7 +64,7 @@ pub enum KeyspaceRequest {
         /// Where the keyspace is archived. It must be given if the keyspace is archived and gets other regions.
         #[serde(default)]
         backup: Option<PlacementBackup>,
-        /// Whether `accept` lists every accepted risk. Otherwise the client has judged the fault tolerance itself.
+        /// As [`ChangeRequest::strict`](crate::reconfigure::ChangeRequest::strict).
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         strict: bool,
         /// Whether to only validate the request, except for its risks.

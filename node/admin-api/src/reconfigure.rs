@@ -22,8 +22,8 @@ pub struct ChangeRequest {
     /// Whether the change ends the log's survival goal. Otherwise it must keep the goal.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub end_goal: bool,
-    /// Whether `accept` lists every accepted risk. Otherwise the client has judged the fault tolerance of this log
-    /// itself, and is taken to accept what the change adds to it, except for `one-disk` and `one-zone`.
+    /// Has no effect on this release. Clients set it, because a node of 0.7.0 otherwise accepts some risks that
+    /// `accept` does not list.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strict: bool,
     /// Whether to only assess the change.

@@ -38,10 +38,8 @@ pub struct RecoverResponse {
     /// The names of the lost nodes.
     pub lost: Vec<String>,
     /// Those of them that no recovery has fenced or would fence, so that they need no rejoin.
-    #[serde(default)]
     pub not_fenced: Vec<String>,
     /// The names of the survivors whose disks are full afterwards, or nearly so.
-    #[serde(default)]
     pub full_disks: Vec<String>,
     /// The risks that must be accepted.
     pub risks: Vec<RecoveryRisk>,
@@ -60,13 +58,11 @@ pub struct RecoveredKeyspace {
     #[serde(flatten)]
     pub verdict: KeyspaceVerdict,
     /// Whether the verdict is that of an earlier recovery, because this one has a better one.
-    #[serde(default)]
     pub from_earlier_recovery: bool,
     /// Whether its last writes may get the revisions of lost ones, because a survivor runs release 0.5.
     #[serde(default)]
     pub may_reuse_revisions: bool,
     /// Whether it has no surviving replica, but resumes when its nodes return.
-    #[serde(default)]
     pub resumes: bool,
     /// Whether it is deleted, and can be undeleted.
     pub deleted: bool,
@@ -99,11 +95,9 @@ pub struct RejoinResponse {
     /// The deleted keyspaces that the nodes have not got back. After an undelete, another request restores them.
     pub deleted: Vec<String>,
     /// At the end: a sentence for each role and quorum system that differs from the one before the recovery.
-    #[serde(default)]
     pub kept: Vec<String>,
     /// A warning for each keyspace that must be restored. At the end, also for each one with a new quorum system in
     /// which one region can commit alone.
-    #[serde(default)]
     pub risks: Vec<String>,
 }
 

@@ -15,12 +15,15 @@ use crate::support::{Cluster, Member, TIMEOUT, synod_command};
 async fn nodes_stop_only_while_every_keyspace_keeps_its_quorums() {
     let mut cluster = Cluster::prepare(5, "majority");
     for member in &mut cluster.members[1..] {
-        member.arguments = ["--set=reluctance=1", "--set=hand_back=0"].map(str::to_owned).into();
+        member.arguments = ["--set=reluctance=1", "--set=failback_delay=0"]
+            .map(str::to_owned)
+            .into();
     }
     cluster.bootstrap().await;
     let create = ["keyspace", "create", "orders", "--home=region-2", "--system=counts 4/2"];
     run_until(&cluster, &create, "is led from").await;
 
+    check_drain_without_a_token_keeps_the_quorums(&mut cluster).await;
     check_request_and_release(&cluster).await;
     check_concurrent_drains(&mut cluster).await;
     check_failed_node_counts_as_unavailable(&mut cluster).await;
@@ -36,6 +39,27 @@ fn drain(member: &Member, longest: &str) -> impl FnOnce() -> Output + use<> {
 
 fn stderr_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+async fn check_drain_without_a_token_keeps_the_quorums(cluster: &mut Cluster) {
+    cluster.members[4].stop();
+    let endpoint = format!("--endpoints=127.0.0.1:{}", cluster.members[3].http);
+    run_until(cluster, &["status", "--keyspace=orders", &endpoint], "down: n5").await;
+    // The command can notice that before the node does.
+    let has_noticed = async || {
+        let page = cluster.members[3].get("/keyspaces/orders/v1/status").await?;
+        let status: status::NodeStatus = serde_json::from_str(&page).ok()?;
+        (status.votes(NodeId(4)) && !status.votes(NodeId(5))).then_some(())
+    };
+    cluster.until("n4 votes, and has lost n5", has_noticed).await;
+
+    let arguments = ["drain", "--linger=0s", "--wait=3s", "--token-file=missing", &endpoint];
+    let text = stderr_text(&synod_command().args(arguments).output().expect("the binary runs"));
+    assert!(
+        text.contains("without a maintenance permit: orders has no quorum of phase 1 without it while n5"),
+        "{text}"
+    );
+    cluster.members[4].start(false);
 }
 
 /// Repeats a request until it is rejected for `reason`. Shortly after a leader or its peers have started, it may report
@@ -87,7 +111,7 @@ async fn check_request_and_release(cluster: &Cluster) {
     let request = r#"{"node":"n1","seconds":600}"#;
     let ask = async || {
         cluster.members[0]
-            .post("/v1/absence", request)
+            .post("/v1/maintenance", request)
             .await
             .unwrap_or_default()
     };

@@ -37,7 +37,7 @@ impl RestorePoint<'_> {
         if is_own {
             served = served.max(served_revision(tombstone, id.id, end));
             if self.live.owns(id) {
-                // An older version may have deleted the keyspace without a tombstone.
+                // An earlier release may have deleted the keyspace without a tombstone.
                 served = served.max(end);
             }
         }

@@ -163,7 +163,7 @@ impl CompareArgs {
                     "the hashes have not finished"
                 );
                 bail!(
-                    "no hash from {}, which may be down, behind, or on another release",
+                    "no hash from {}, which may be down or behind",
                     list_nodes(&status.uncompared)
                 );
             }

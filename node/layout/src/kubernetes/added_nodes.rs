@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use quorum::NodeId;
 
-/// The name of the value, and its name in release 0.2.0.
+/// The name of the value, and its old name, which the chart still accepts.
 const KEYS: [&str; 2] = ["addedNodes:", "joined:"];
 /// The start of the line with the file's own region.
 pub(super) const REGION_KEY: &str = "region:";

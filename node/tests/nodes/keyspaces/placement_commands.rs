@@ -164,7 +164,7 @@ async fn saving_all_keyspaces_fails_for_a_skipped_one_unless_it_is_outside_the_n
         assert!(!cluster.directory.path().join(dir).join("orders").exists());
     }
 
-    run(&cluster, &save("complete", " --require-all", &[2, 0])).await;
+    run(&cluster, &save("complete", "", &[2, 0])).await;
     assert!(
         run(&cluster, "snapshot status complete/orders")
             .await

@@ -87,7 +87,7 @@ async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
     // The killed node's connections are still open when the request arrives.
     cluster.members[2].kill();
     let (leader, request) = (&cluster.members[0], r#"{"node":"n2","seconds":600}"#);
-    let answer = leader.post("/v1/absence", request).await.expect("an answer");
+    let answer = leader.post("/v1/maintenance", request).await.expect("an answer");
     assert!(answer.contains(r#""outcome":"refused""#), "{answer}");
 
     let gone_at = status_in(&cluster.members[0], "").await.chosen;
