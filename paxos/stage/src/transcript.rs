@@ -118,21 +118,40 @@ fn state(node: &Node) -> String {
             found.promised, found.chosen
         );
     };
-    let entries = node.disk.log.iter().map(|(slot, logged)| match logged {
-        JournalEntry::Voted(ballot, voted) => format!("s{slot} {} in {ballot}", value(voted)),
-        JournalEntry::Learned(learned) => format!("s{slot} {} learned", value(learned)),
-    });
-    let log = match entries.len() {
-        0 => "empty".to_owned(),
-        1..=8 => entries.collect::<Vec<_>>().join(", "),
-        many => format!("{many} slots"),
-    };
+    let log = journal(node);
     let status = replica.status();
     let (role, promised) = (standing(&status), status.promised);
     format!(
         "{role:12} promised {promised}, chosen {}, applied {} | {log}",
         status.chosen, status.applied
     )
+}
+
+/// Formats a node's journal. Consecutive no-ops of one ballot share an entry, because each election leaves a window of
+/// them (L13).
+fn journal(node: &Node) -> String {
+    let slots: Vec<_> = node.disk.log.iter().collect();
+    let runs = slots.chunk_by(|a, b| a.0.next() == *b.0 && a.1 == b.1 && *a.1.value() == Value::Noop);
+    let entries: Vec<String> = runs
+        .map(|run| {
+            let ((first, entry), (last, _)) = (run[0], run[run.len() - 1]);
+            let end = if first == last {
+                String::new()
+            } else {
+                format!("..{last}")
+            };
+            match entry {
+                JournalEntry::Voted(ballot, voted) => format!("s{first}{end} {} in {ballot}", value(voted)),
+                JournalEntry::Learned(learned) => format!("s{first}{end} {} learned", value(learned)),
+            }
+        })
+        .collect();
+
+    match entries.len() {
+        0 => "empty".to_owned(),
+        1..=10 => entries.join(", "),
+        _ => format!("{} slots", slots.len()),
+    }
 }
 
 fn standing(status: &Status) -> String {

@@ -6,7 +6,7 @@
 use paxos::effect::Input;
 use paxos::mutant::Mutant;
 use paxos::wire::{Envelope, Message};
-use paxos::{Ballot, ReplicaRole, Slot, Time, message};
+use paxos::{Ballot, ReplicaRole, Slot, Time, Value, message};
 use quorum::{Epoch, Incarnation, NodeId};
 use stage::Cluster;
 
@@ -14,29 +14,25 @@ use crate::scenario::{check, play, recovers, split, status};
 
 #[test]
 fn a_configuration_ahead_of_the_recorded_prefix_needs_its_own_promises() {
-    check(
-        "3 majority alpha 1 without-L13",
-        Mutant::DistantConfigurationIgnored,
-        |cluster| {
-            play(
-                cluster,
-                "change 1 majority of 1 2? 3? forced; deliver 1->2; crash 2; restart 2",
-            );
-            split(cluster, &[1], &[3]);
-            play(cluster, "deliver 2->1; deliver 1->2 Commit; crash 2");
-            split(cluster, &[1], &[2]);
-            assert!(play(cluster, "propose 1 first; deliver; restart 2").contains("first is done"));
-            let restarted = status(cluster, 2);
-            assert_eq!(
-                (restarted.configurations.newest().epoch(), restarted.chosen),
-                (Epoch(2), Slot::ZERO)
-            );
-            play(cluster, "silence 3 2s; campaign 2; propose 2 second; deliver");
-            let has_proposed = cluster.node(3).disk.log.contains_key(&Slot(2));
-            play(cluster, "heal *->*");
-            !has_proposed && recovers(cluster, 2)
-        },
-    );
+    check("3 majority alpha 1", Mutant::DistantConfigurationIgnored, |cluster| {
+        play(
+            cluster,
+            "change 1 majority of 1 2? 3? forced; deliver 1->2; crash 2; restart 2",
+        );
+        split(cluster, &[1], &[3]);
+        play(cluster, "deliver 2->1; deliver 1->2 Commit; crash 2");
+        split(cluster, &[1], &[2]);
+        assert!(play(cluster, "propose 1 first; deliver; restart 2").contains("first is done"));
+        let restarted = status(cluster, 2);
+        assert_eq!(
+            (restarted.configurations.newest().epoch(), restarted.chosen),
+            (Epoch(2), Slot(1))
+        );
+        play(cluster, "silence 3 2s; campaign 2; propose 2 second; deliver");
+        let has_proposed = cluster.node(3).disk.log.contains_key(&Slot(3));
+        play(cluster, "heal *->*");
+        !has_proposed && recovers(cluster, 2)
+    });
 }
 
 #[test]
@@ -99,7 +95,7 @@ fn a_leader_does_not_wait_for_slots_that_only_a_dead_node_knew() {
 
 #[test]
 fn a_leader_asks_again_if_a_member_forgets_the_prefix_that_it_reported() {
-    check("3 majority alpha 1 without-L13", Mutant::PromiseNotRenewed, |cluster| {
+    check("3 majority alpha 1", Mutant::PromiseNotRenewed, |cluster| {
         play(
             cluster,
             "change 1 counts 3/1 of 1 2 3 forced; deliver 1->*; deliver *->1; drop 1->3",
@@ -107,10 +103,10 @@ fn a_leader_asks_again_if_a_member_forgets_the_prefix_that_it_reported() {
         // A promise that repeats an earlier one has no record, so the prefix that it reports may not be durable.
         let promise = message::Promise {
             ballot: status(cluster, 1).promised,
-            from: Slot(2),
+            from: Slot(3),
             to: None,
             votes: Vec::new(),
-            chosen: Slot(2),
+            chosen: Slot(3),
             trimmed: Slot::ZERO,
         };
         inject(cluster, 3, 1, Message::Promise(promise));
@@ -157,18 +153,14 @@ fn a_change_needs_a_node_that_can_lead_now() {
 
 #[test]
 fn a_full_disk_trims_up_to_a_change_that_it_cannot_record() {
-    check(
-        "3 majority alpha 4 log 1 without-L13",
-        Mutant::TrimAwaitsSpace,
-        |cluster| {
-            play(
-                cluster,
-                "load 1 20; run 1s 1 1000; change 1 majority of 1 2 3-; propose 1 a; propose 1 b; deliver 1->*; space 2 none",
-            );
-            play(cluster, "run 1s 1 1000; flush 2");
-            status(cluster, 2).trimmed == Slot(20)
-        },
-    );
+    check("3 majority alpha 4 log 1", Mutant::TrimAwaitsSpace, |cluster| {
+        play(
+            cluster,
+            "load 1 20; run 1s 1 1000; change 1 majority of 1 2 3-; propose 1 a; propose 1 b; deliver 1->*; space 2 none",
+        );
+        play(cluster, "run 1s 1 1000; flush 2");
+        status(cluster, 2).trimmed == Slot(24)
+    });
 }
 
 #[test]
@@ -206,29 +198,26 @@ fn a_disk_that_is_being_replaced_serves_the_slots_that_only_it_knows() {
 
 #[test]
 fn a_joining_node_is_not_removed_by_an_earlier_configuration() {
-    check(
-        "3 majority alpha 1 without-L13",
-        Mutant::JoiningNodeRetired,
-        |cluster| {
-            play(
-                cluster,
-                "change 1 majority of 1 2 3-; run 1s 1 1000; change 1 majority of 1 2 3- 4/3?; deliver; join 4/3",
-            );
-            let values = vec![cluster.node(2).disk.log[&Slot(1)].value().clone()];
-            inject(
-                cluster,
-                2,
-                4,
-                Message::Chosen(message::Chosen {
-                    from: Slot(1),
-                    values,
-                    chosen: Slot(1),
-                }),
-            );
-            inject(cluster, 2, 4, Message::Retired(message::Retired { epoch: Epoch(2) }));
-            status(cluster, 4).may_stop.is_none()
-        },
-    );
+    check("3 majority alpha 1", Mutant::JoiningNodeRetired, |cluster| {
+        play(
+            cluster,
+            "change 1 majority of 1 2 3-; run 1s 1 1000; change 1 majority of 1 2 3- 4/3?; deliver; join 4/3",
+        );
+        // The log begins with the first leader's no-op, and then has the first change.
+        let values = vec![Value::Noop, cluster.node(2).disk.log[&Slot(2)].value().clone()];
+        inject(
+            cluster,
+            2,
+            4,
+            Message::Chosen(message::Chosen {
+                from: Slot(1),
+                values,
+                chosen: Slot(2),
+            }),
+        );
+        inject(cluster, 2, 4, Message::Retired(message::Retired { epoch: Epoch(2) }));
+        status(cluster, 4).may_stop.is_none()
+    });
 }
 
 #[test]
@@ -267,34 +256,30 @@ fn a_leader_does_not_take_its_replacements_requests_for_its_own() {
 
 #[test]
 fn a_peer_that_repeats_one_fetch_does_not_retain_the_log() {
-    check(
-        "3 majority log 4 without-L13",
-        Mutant::StalledReaderRetained,
-        |cluster| {
-            play(cluster, "cut 1->3; cut 2->3; load 1 20; flush 1 2");
-            let request = message::AskSnapshot {
-                least: Slot(1),
-                snapshot: None,
-                from: 0,
-                count: 1,
-            };
-            inject(cluster, 3, 2, Message::AskSnapshot(request));
-            play(cluster, "load 1 20; flush 1 2");
-            for _ in 0..20 {
-                inject(
-                    cluster,
-                    3,
-                    2,
-                    Message::Fetch(message::Fetch {
-                        from: Slot(21),
-                        to: Slot(40),
-                    }),
-                );
-                play(cluster, "run 2s 1 1000");
-            }
-            status(cluster, 2).trimmed > Slot(20)
-        },
-    );
+    check("3 majority log 4", Mutant::StalledReaderRetained, |cluster| {
+        play(cluster, "cut 1->3; cut 2->3; load 1 20; flush 1 2");
+        let request = message::AskSnapshot {
+            least: Slot(1),
+            snapshot: None,
+            from: 0,
+            count: 1,
+        };
+        inject(cluster, 3, 2, Message::AskSnapshot(request));
+        play(cluster, "load 1 20; flush 1 2");
+        for _ in 0..20 {
+            inject(
+                cluster,
+                3,
+                2,
+                Message::Fetch(message::Fetch {
+                    from: Slot(37),
+                    to: Slot(56),
+                }),
+            );
+            play(cluster, "run 2s 1 1000");
+        }
+        status(cluster, 2).trimmed > Slot(36)
+    });
 }
 
 #[test]

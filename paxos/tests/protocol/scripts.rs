@@ -106,29 +106,6 @@ fn replicas_do_what_the_scripts_say() {
     );
 }
 
-/// The no-ops of L13 shift the slots that these scripts name, so their output differs, and a command may not apply. But
-/// their schedules must violate no invariant in the shipped protocol either.
-#[test]
-fn scripts_without_l13_are_safe_with_it() {
-    for path in scripts() {
-        println!("{}", path.display());
-        let script = fs::read_to_string(&path).expect("a script can be read");
-        let mut cluster = None;
-        for command in script.lines().filter_map(|line| line.strip_prefix("> ")) {
-            let command = command.replace(" without-L13", "");
-            // The checker panics at a violation, and `campaign` if its node cannot campaign.
-            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| play(&mut cluster, &command))) {
-                let text = panic.downcast_ref::<String>().map_or(NODE_PANIC, String::as_str);
-                assert!(
-                    text.ends_with("never reaches its election timeout"),
-                    "{command}: {text}"
-                );
-            }
-        }
-        assert!(cluster.is_some(), "{} has started no cluster", path.display());
-    }
-}
-
 /// Breaking these rules, such as those for elections and resource limits, violates no safety invariant. No checker
 /// detects that, so a script must.
 #[cfg(feature = "mutants")]
