@@ -82,8 +82,8 @@ class Stage:
             self.nodes.append({"http": port, "clients": port - 1, "name": status["name"], "region": status["region"]})
         # The demo has a port for a keyspace of the region's name at each node, three after the first.
         home = self.nodes[2]
-        create = [self.synod, "keyspace", "create", home["region"], "--home", home["region"], "--endpoint", f"127.0.0.1:{home['http']}"]
-        subprocess.run([*create, "--read-everywhere"], check=True, capture_output=True, timeout=60)
+        create = [self.synod, "keyspace", "create", home["region"], "--home", home["region"], "--endpoints", f"127.0.0.1:{home['http']}"]
+        subprocess.run([*create, "--local-reads"], check=True, capture_output=True, timeout=60)
         served = {node["name"]: node["clients"] for node in (self.nodes[0], self.nodes[2], self.nodes[4])}
         for name, port in (served | {"keyspace": home["clients"] + 3}).items():
             bench = [self.synod, "bench", "mixed", "--endpoints", f"127.0.0.1:{port}", "--clients", "2", "--rate", "40", "--duration", "30m"]
@@ -226,12 +226,12 @@ def run(stage, write):
     stage.start()
     # Only a keyspace with a survival goal has the metrics of one.
     home = stage.nodes[2]
-    goal = [stage.synod, "keyspace", "goal", home["region"], "--survive", "region", "--adapt", "--endpoint", f"127.0.0.1:{home['http']}"]
+    goal = [stage.synod, "keyspace", "goal", home["region"], "--survive", "region", "--adapt", "--endpoints", f"127.0.0.1:{home['http']}"]
     subprocess.run(goal, check=True, capture_output=True, timeout=120)
     # Likewise for a placement. This one has all regions, so no data moves.
     regions = ",".join(sorted({node["region"] for node in stage.nodes}))
     place = [stage.synod, "keyspace", "place", home["region"], "--regions", regions, "--backup", "cluster"]
-    subprocess.run([*place, "--endpoint", f"127.0.0.1:{home['http']}"], check=True, capture_output=True, timeout=120)
+    subprocess.run([*place, "--endpoints", f"127.0.0.1:{home['http']}"], check=True, capture_output=True, timeout=120)
     # Rates over five minutes need two scrapes; histograms and shares need traffic in between.
     wait_for("Prometheus has data", lambda: stage.query("availability_pct") and stage.query("consensus_latency_ms"), 120)
     wait_for("every node is scraped", lambda: len(stage.query('up{job="synod"} == 1')) == 5, 60)

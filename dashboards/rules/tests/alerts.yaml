@@ -2613,10 +2613,8 @@ tests:
   - name: SynodCertificateExpiring fires
     interval: 1m
     input_series:
-      - series: "synod_tls_certificate_expiry_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"node\"}"
-        values: "5000000x90"
-      - series: "synod_tls_certificate_expiry_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"client_tls\"}"
-        values: "1000000x90"
+      - series: "synod_tls_certificate_expiry_level{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"client_tls\"}"
+        values: "1x90"
     promql_expr_test:
       - expr: 'count(ALERTS{alertname="SynodCertificateExpiring",alertstate="firing"}) > bool 0 or vector(0)'
         eval_time: 21m
@@ -2626,10 +2624,6 @@ tests:
   - name: SynodCertificateExpiring silent
     interval: 1m
     input_series:
-      - series: "synod_tls_certificate_expiry_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"node\"}"
-        values: "5000000x90"
-      - series: "synod_tls_certificate_expiry_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"client_tls\"}"
-        values: "80000x90"
       - series: "synod_tls_certificate_expiry_level{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"client_tls\"}"
         values: "0x90"
     promql_expr_test:
@@ -2641,8 +2635,6 @@ tests:
   - name: SynodCertificateExpiringSoon fires
     interval: 1m
     input_series:
-      - series: "synod_tls_certificate_expiry_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"ca\"}"
-        values: "200000x90"
       - series: "synod_tls_certificate_expiry_level{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"ca\"}"
         values: "2x90"
     promql_expr_test:
@@ -2654,10 +2646,6 @@ tests:
   - name: SynodCertificateExpiringSoon silent
     interval: 1m
     input_series:
-      - series: "synod_tls_certificate_expiry_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"ca\"}"
-        values: "1000000x90"
-      - series: "synod_tls_certificate_expiry_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"node\"}"
-        values: "15000x90"
       - series: "synod_tls_certificate_expiry_level{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"node\"}"
         values: "1x90"
       - series: "synod_tls_certificate_expiry_level{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"client\"}"

@@ -504,7 +504,7 @@ spec:
             summary: "{{ $value }} requests wait at {{ $labels.node }}{{ with $labels.keyspace }} in keyspace {{ . }}{{ end }}; the queue is nearly full."
             runbook_url: dashboards/runbooks/SynodRequestsWait.md
         - alert: SynodCertificateExpiring
-          expr: "synod_tls_certificate_expiry_level >= 1 or (synod_tls_certificate_expiry_timestamp_seconds - time() < 21 * 86400 unless synod_tls_certificate_expiry_level)"
+          expr: "synod_tls_certificate_expiry_level >= 1"
           for: 5m
           labels:
             severity: warning
@@ -512,7 +512,7 @@ spec:
             summary: "A certificate ({{ $labels.cert }}) of {{ $labels.node }} is due for renewal. `synod status` shows when it expires."
             runbook_url: dashboards/runbooks/SynodCertificateExpiring.md
         - alert: SynodCertificateExpiringSoon
-          expr: "synod_tls_certificate_expiry_level{cert!=\"client\"} >= 2 or (synod_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400 unless synod_tls_certificate_expiry_level)"
+          expr: "synod_tls_certificate_expiry_level{cert!=\"client\"} >= 2"
           for: 2m
           labels:
             severity: critical
