@@ -110,7 +110,7 @@ impl CliRunner<'_> {
     }
 
     pub(crate) async fn limit_size(&self, name: &str, bytes: u64) -> Result<(), StatusNote> {
-        self.run(&["keyspace", "limit", name, &format!("--bytes={bytes}")], &[], "")
+        self.run(&["keyspace", "limit", name, &format!("--size-limit={bytes}")], &[], "")
             .await
     }
 
@@ -137,7 +137,7 @@ impl CliRunner<'_> {
             .arg("--output=json")
             .args(risks.iter().map(|risk| format!("--accept-risk={risk}")));
         let nodes = self.nodes.iter().filter(|node| node.has_token);
-        command.args(nodes.map(|node| format!("--endpoint={}", node.admin_endpoint().url())));
+        command.args(nodes.map(|node| format!("--endpoints={}", node.admin_endpoint().url())));
         if let Some(node) = self.nodes.iter().find(|node| node.http_tls) {
             command.args(node.tls.cli_options());
         }
@@ -145,7 +145,7 @@ impl CliRunner<'_> {
             self.node_client
                 .token_file
                 .iter()
-                .map(|path| ("SYNOD_OPERATORS_TOKEN_FILE", path)),
+                .map(|path| ("SYNOD_CLI_TOKEN_FILE", path)),
         );
         command
             .stdin(Stdio::piped())

@@ -32,7 +32,7 @@ pub(crate) struct Node {
     /// Whether the admin port uses TLS. Pods differ in this while TLS is being enabled.
     pub(crate) http_tls: bool,
     pub(crate) tls: Arc<TlsFiles>,
-    /// What the node reports, or for versions up to 0.3.0, what its environment shows.
+    /// What the node reports; empty until it has been asked.
     pub(crate) listeners: Listeners,
     pub(crate) named_ports: NamedPorts,
 }
@@ -109,7 +109,7 @@ impl NodeClient {
         find_first_token(&read(self.token_file.as_ref())?).map(str::to_owned)
     }
 
-    /// Requests a maintenance permit for a member. Also succeeds if the cluster cannot issue permits; the caller's own
+    /// Requests a maintenance permit for a member. Also succeeds if no node accepts a token; the caller's own
     /// quorum check then decides.
     pub(crate) async fn request_permit(&self, nodes: &[Node], member: &str, seconds: u32) -> Result<()> {
         let Some(node) = nodes.iter().find(|node| node.has_token) else {
@@ -119,10 +119,10 @@ impl NodeClient {
             .read_token()
             .context("the operator has no admin token: check that the Secret synod-operators exists")?;
         let body = json!({ "node": member, "seconds": seconds });
-        let response = request::post(&node.admin_endpoint(), "/v1/absence", &body, Some(&token)).await?;
+        let response = request::post(&node.admin_endpoint(), "/v1/maintenance", &body, Some(&token)).await?;
         match response.code {
-            // 404 means that the node is not a member, or that the responding node runs a version without permits.
-            StatusCode::OK | StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED => Ok(()),
+            // 404 means that the node is not a member.
+            StatusCode::OK | StatusCode::NOT_FOUND => Ok(()),
             _ => bail!("{}", response.reason()),
         }
     }

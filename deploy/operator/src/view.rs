@@ -34,27 +34,21 @@ pub(crate) struct ClusterView<T> {
     pub(crate) nodes: Vec<Node>,
 }
 
-/// The fields of `GET /v1/status` that the operator uses. Those with a default are missing in older versions.
+/// The fields of `GET /v1/status` that the operator uses.
 #[derive(Deserialize)]
 struct Status {
     leader: Option<u64>,
     healthy: bool,
-    #[serde(default)]
     short_of_votes: bool,
-    #[serde(default)]
     abstaining: BTreeMap<u64, String>,
     draining: bool,
     may_stop: Option<u64>,
     epoch: u64,
     configurations: Vec<ConfigurationEntry>,
     members: Vec<Peer>,
-    #[serde(default)]
     home: String,
-    #[serde(default)]
     goal: Option<GoalState>,
-    #[serde(default)]
     backup: Option<BackupState>,
-    #[serde(default)]
     recovery: Option<RecoveryState>,
 }
 
@@ -141,12 +135,8 @@ async fn rank_nodes(nodes: Vec<Node>) -> Result<Vec<(Status, Node)>> {
 /// Reads a node's status and listeners.
 async fn inspect(mut node: Node) -> Result<(Status, Node)> {
     let status = status(&node).await?;
-    let response = get(&node.admin_endpoint(), "/v1/listeners").await?;
-    // Versions up to 0.3.0 lack this route.
-    if !response.code.is_client_error() {
-        node.listeners = response.json()?;
-        node.has_token |= node.listeners.admin_token;
-    }
+    node.listeners = get(&node.admin_endpoint(), "/v1/listeners").await?.json()?;
+    node.has_token = node.listeners.admin_token;
     Ok((status, node))
 }
 
@@ -166,9 +156,8 @@ async fn read_keyspace(nodes: &[Node], name: &str) -> Result<Option<KeyspaceStat
 }
 
 async fn permits(node: &Node) -> Result<Vec<String>> {
-    let response = get(&node.admin_endpoint(), "/v1/absence").await?;
-    // Older versions have no maintenance permits. Without a quorum the list is unavailable, but then no step that
-    // depends on it is planned.
+    let response = get(&node.admin_endpoint(), "/v1/maintenance").await?;
+    // Without a quorum the list is unavailable, but then no step that depends on it is planned.
     let list: Value = if response.code.is_success() {
         response.json()?
     } else {

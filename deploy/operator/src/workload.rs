@@ -227,7 +227,7 @@ fn lacks_volume(pod: &Pod, now: Timestamp) -> bool {
     })
 }
 
-/// Returns whether a variable may be unset, as the admin token is in clusters that were installed without one.
+/// Returns whether a variable may be unset.
 fn is_optional(variable: &EnvVar) -> bool {
     let source = (variable.value_from.as_ref()).and_then(|source| source.config_map_key_ref.as_ref());
     source.is_some_and(|source| source.optional == Some(true))
@@ -242,28 +242,17 @@ fn node(pod: &Pod, tls: &Arc<TlsFiles>) -> Option<Node> {
     let port = |name: &str| Some(SocketAddr::new(address, (*named_ports.get(name)?).try_into().ok()?));
     let probe = container.readiness_probe.as_ref();
     let probe_scheme = probe.and_then(|probe| probe.http_get.as_ref()?.scheme.as_deref());
-    let variable = |name| {
-        container
-            .env
-            .iter()
-            .flatten()
-            .find(|variable| variable.name == name && !is_optional(variable))
-    };
+    let has_certificate = (container.env.iter().flatten())
+        .any(|variable| variable.name == "SYNOD_HTTP_TLS_CERT_FILE" && !is_optional(variable));
     Some(Node {
         http: port("http")?,
         clients: port("clients")?,
-        has_token: variable("SYNOD_ADMIN_TOKEN_FILE")
-            .or(variable("SYNOD_OPERATORS_TOKEN_FILE"))
-            .is_some(),
+        has_token: false,
         host: format!("{}.synod-peers.{}.svc", pod.name_any(), pod.namespace()?),
         // The probe reveals TLS that is set in the settings file.
-        http_tls: variable("SYNOD_HTTP_TLS_CERT_FILE").is_some() || probe_scheme == Some("HTTPS"),
+        http_tls: has_certificate || probe_scheme == Some("HTTPS"),
         tls: tls.clone(),
-        listeners: Listeners {
-            client_tls: variable("SYNOD_CLIENT_TLS_CERT_FILE").is_some(),
-            domain: variable("SYNOD_LISTEN_DOMAIN").and_then(|variable| variable.value.clone()),
-            ..Listeners::default()
-        },
+        listeners: Listeners::default(),
         named_ports,
     })
 }
@@ -309,7 +298,10 @@ mod tests {
         ] {
             let container = json!({
                 "name": "synod",
-                "env": [{ "name": variable, "value": "set" }, { "name": "SYNOD_ADMIN_TOKEN_FILE", "valueFrom": optional }],
+                "env": [
+                    { "name": variable, "value": "set" },
+                    { "name": "SYNOD_HTTP_TLS_CERT_FILE", "valueFrom": optional },
+                ],
                 "ports": [{ "name": "http", "containerPort": 7480 }, { "name": "clients", "containerPort": 2379 }],
                 "readinessProbe": { "httpGet": { "port": "http", "scheme": scheme } },
             });
@@ -321,7 +313,6 @@ mod tests {
             let node = node(&serde_json::from_value(pod).expect("a pod"), &Arc::default());
             let node = node.expect("a node");
             assert_eq!(node.admin_endpoint().url(), expected);
-            assert!(!node.has_token, "an optional variable may be unset");
         }
     }
 

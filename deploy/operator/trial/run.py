@@ -17,7 +17,7 @@ from growth_steps import ONE_CLUSTER
 from recovery_steps import TWO_SITES
 from rig.repository import ROOT
 from steps import SCENARIOS
-from world import ADOPTED, NEW, OLD, OPERATOR, RIG, THREE_REGIONS, Layout, World
+from world import NEW, OLD, OPERATOR, RIG, THREE_REGIONS, Layout, World
 
 # The slower scenario takes about half an hour on two CPUs.
 LIFETIME_SECONDS = 7200
@@ -44,7 +44,7 @@ def images_of(scenario: str, arguments: argparse.Namespace) -> dict[str, Path]:
     """The binary for each image of the nodes. The current one is last."""
     if scenario in ("recovery", "growth"):
         return {OLD: arguments.synod}
-    return {ADOPTED if scenario == "adoption" else OLD: arguments.old or arguments.synod, NEW: arguments.synod}
+    return {OLD: arguments.old or arguments.synod, NEW: arguments.synod}
 
 
 def run_steps(arguments: argparse.Namespace) -> None:

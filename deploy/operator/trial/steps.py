@@ -13,12 +13,11 @@ from growth_steps import change_to_grid, grow_to_six, install_three_nodes, shrin
 from pods import PODS
 from recovery_steps import install_two_sites, recover, rejoin, return_fenced
 from rig.apiserver import wait_for
-from rig.repository import ROOT
+from rig.repository import LAST_RELEASE, ROOT
 from tenant_steps import CREATE_PORTS, TLS_VALUES, connect_tenant, issue_certificate, replace_ca, rotate_password, store_certificate, use_named_token
-from world import ADOPTED, CLUSTER, NEW, REFERENCE, REGIONS, RESOURCES, World, block
+from world import CLUSTER, NEW, OLD, REFERENCE, REGIONS, RESOURCES, World, block
 
 CLAIMS = "/api/v1/namespaces/synod/persistentvolumeclaims"
-RELEASE = "3a7ed714"
 SET = "/apis/apps/v1/namespaces/synod/statefulsets/synod"
 KEYSPACE = f"{RESOURCES}/shop/synodkeyspaces/orders"
 # The order of upgrades in the manual.
@@ -67,11 +66,11 @@ def install_with_tls(world: World) -> str:
 
 
 def wait_for_zones_and_verdict(world: World) -> None:
-    """Nodes before 0.4.0 record no zones and give no verdict, so a cluster of them is checked after its upgrade."""
-    major, minor = world.get("/v1/status")["version"].split(".")[:2]
-    if (int(major), int(minor)) >= (0, 4):
-        wait_for("the nodes have recorded their zones", lambda: all(member["zone"] != member["region"] for member in world.members().values()))
-        world.condition("eu-west-1", "KeyspacesReady", True)
+    wait_for(
+        "the nodes have recorded their zones",
+        lambda: all(member["zone"] != member["region"] for member in world.members().values()),
+    )
+    world.condition("eu-west-1", "KeyspacesReady", True)
 
 
 def install_charts(world: World, more_values: str) -> str:
@@ -98,10 +97,8 @@ def upgrade(world: World) -> str:
     made = world.created_since(begun)
     assert [(region, image) for region, _, image in made] == [(region, NEW) for region in ORDER for _ in range(3)], made
     assert max(map(len, away)) == 1, away
-    # The adopted manifests do not tell the nodes their zones.
-    if world.created_since(0)[0][2] != ADOPTED:
-        wait_for_zones_and_verdict(world)
-        world.settle()
+    wait_for_zones_and_verdict(world)
+    world.settle()
     return "nine pods, region by region, one at a time"
 
 
@@ -124,14 +121,14 @@ def reject_eviction(world: World) -> str:
     (operator,) = world.regions["us-east-1"].call("GET", f"{PODS}?labelSelector=app.kubernetes.io/name=synod-operator")["items"]
     machine = next(pod.machine for pod in world.trackers["us-east-1"].pods.values() if pod.machine != operator["spec"]["nodeName"])
     world.shell(f"{kubectl} get secret synod-operators -o jsonpath='{{.data.token}}' | base64 -d >token")
-    absence = f"SYNOD_OPERATORS_TOKEN_FILE=token SYNOD_ENDPOINTS={world.ready('us-east-1')[0]}:7480 synod absence"
-    wait_for("all maintenance permits have ended", lambda: not world.get("/v1/absence")["leaves"])
-    world.shell(f"{absence} ask eu-west-1-0 --for 10m; {absence} ask eu-west-1-1 --for 10m")
+    command = f"SYNOD_CLI_TOKEN_FILE=token SYNOD_ENDPOINTS={world.ready('us-east-1')[0]}:7480 synod maintenance"
+    wait_for("all maintenance permits have ended", lambda: not world.get("/v1/maintenance")["leaves"])
+    world.shell(f"{command} request eu-west-1-0 --duration 10m; {command} request eu-west-1-1 --duration 10m")
     output = world.shell(f"! {kubectl} drain {machine} --delete-emptydir-data --timeout 8s; {kubectl} uncordon {machine}")
     assert "will retry" in output and "eu-west-1-0" in output and len(world.ready("us-east-1")) == 3, output
-    world.shell(f"{absence} end eu-west-1-0; {absence} end eu-west-1-1")
+    world.shell(f"{command} end eu-west-1-0; {command} end eu-west-1-1")
     world.shell(f"{kubectl} drain {machine} --delete-emptydir-data --dry-run=server --timeout 1m")
-    assert not world.get("/v1/absence")["leaves"], "a dry run has taken a maintenance permit"
+    assert not world.get("/v1/maintenance")["leaves"], "a dry run has taken a maintenance permit"
     return next(line for line in output.splitlines() if "will retry" in line).split("denied the request: ")[1]
 
 
@@ -212,7 +209,7 @@ def keyspace(world: World) -> str:
     for region in REGIONS:
         assert writers.keys(world.node(), "order", host) == {"order"}
         world.shell(f"kubectl --context {region} -n shop delete synodkeyspace orders --timeout 3m")
-    assert "deleted" in world.shell(f"synod keyspace list --endpoint {world.node()}:7480")
+    assert "deleted" in world.shell(f"synod keyspace list --endpoints {world.node()}:7480")
     return f"created at {host}, protected from another tenant, moved, and deleted with its last resource"
 
 
@@ -228,7 +225,7 @@ def enlarge(world: World) -> str:
 
 def shrink(world: World) -> str:
     world.patch({"regions": [{"name": region, "nodes": 2 if region == "us-east-1" else 3} for region in ORDER], "quorums": {"system": "majority"}})
-    if len(world.members()) == 10 and "deleted" in world.shell(f"synod keyspace list --endpoint {world.node()}:7480"):
+    if len(world.members()) == 10 and "deleted" in world.shell(f"synod keyspace list --endpoints {world.node()}:7480"):
         # The keyspace that an earlier step has deleted needs nine members for an election, so it could not be undeleted.
         statuses = lambda: [kubernetes.call("GET", CLUSTER)["status"] for kubernetes in world.regions.values()]
         wait_for("an operator names the remedy", lambda: "synod keyspace purge" in str(statuses()))
@@ -285,7 +282,7 @@ def remove_lost_region(world: World) -> str:
 def adopt(world: World) -> str:
     make_certificates(world)
     for region in REGIONS:
-        released = subprocess.check_output(["git", "show", f"{RELEASE}:deploy/rendered/grid-3x3/{region}.yaml"], cwd=ROOT, text=True)
+        released = subprocess.check_output(["git", "show", f"{LAST_RELEASE}:deploy/rendered/grid-3x3/{region}.yaml"], cwd=ROOT, text=True)
         # Every user replaces the example address ranges with those of their network.
         for number, example in enumerate(("192.0.2.0/24", "198.51.100.0/24", "203.0.113.0/24"), 1):
             released = released.replace(example, f"10.{number}.0.0/16")
@@ -298,7 +295,7 @@ def adopt(world: World) -> str:
     world.shell(block("--take-ownership", REFERENCE))
     world.settle()
     pods = [pod for tracker in world.trackers.values() for pod in tracker.pods.values()]
-    assert [image for _, _, image in world.created_since(0)] == [ADOPTED] * 9 and not any(pod.restarts for pod in pods), world.created_since(0)
+    assert [image for _, _, image in world.created_since(0)] == [OLD] * 9 and not any(pod.restarts for pod in pods), world.created_since(0)
     assert all(kubernetes.call("GET", SET)["spec"]["updateStrategy"] == {"type": "OnDelete"} for kubernetes in world.regions.values())
     return "the released manifests belong to chart and operator, and no pod has restarted"
 

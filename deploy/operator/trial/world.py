@@ -19,8 +19,8 @@ RIG = ROOT / "deploy/test/kubernetes/cluster"
 MANUAL = "docs/operating/operator.md"
 REFERENCE = "docs/reference/behaviour/operator.md"
 REGIONS = ["us-east-1", "eu-west-1", "ap-northeast-1"]
-# The image of the adopted manifests, that of the manual's installation, and that of its upgrade.
-ADOPTED, OLD, NEW = (f"registry.example.com/synod:{tag}" for tag in ("0.1.0", "0.7.0", "0.7.1"))
+# The image of the manual's installation and of the adopted manifests, and that of the upgrade.
+OLD, NEW = (f"registry.example.com/synod:{tag}" for tag in ("0.7.0", "0.7.1"))
 OPERATOR = "registry.example.com/synod-operator:0.7.0"
 COMMAND_TIMEOUT_SECONDS = 1200
 RESOURCES = "/apis/synod.dev/v1alpha1/namespaces"

@@ -84,8 +84,7 @@ impl ClusterState {
     /// the node that is `leaving`.
     ///
     /// Synod checks again when the node requests a maintenance permit. This check selects a node for which a request
-    /// can succeed. It is the only check if the nodes issue no permits, because they run an older version or have no
-    /// admin token.
+    /// can succeed. It is the only check if the operator gets no permits, because the nodes have no admin token.
     pub(crate) fn check_may_stop(&self, name: &str, leaving: Option<&str>) -> Result<(), DisruptionError> {
         for log in self.keyspaces() {
             let is_away = |member: &Member| {

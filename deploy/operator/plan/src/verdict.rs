@@ -6,7 +6,7 @@ use crate::ClusterState;
 use crate::health::{self, Condition};
 use crate::keyspace::KeyspaceListing;
 
-const NO_VERDICT: &str = "the nodes give no verdict over all keyspaces: they are starting, or run an older release";
+const NO_VERDICT: &str = "the nodes give no verdict over all keyspaces: they may be starting";
 
 /// The fields of the verdict that the operator uses.
 #[derive(Clone, Debug, Deserialize)]

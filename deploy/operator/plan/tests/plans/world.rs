@@ -65,7 +65,7 @@ pub(crate) struct World {
     pub(crate) keyspaces: Vec<KeyspaceState>,
     /// Scenarios remove only initial members, and a removed node does not rejoin.
     initial_members: BTreeSet<NodeId>,
-    /// Whether the nodes issue maintenance permits; older versions do not.
+    /// Whether the operator gets maintenance permits, which needs an admin token.
     issues_permits: bool,
     /// When each node's maintenance permit was requested.
     pub(crate) permits: BTreeMap<NodeId, u64>,
@@ -313,8 +313,8 @@ impl World {
         if self.synod(region).is_none() || !self.keyspaces[0].earlier.is_empty() {
             return;
         }
-        // V6: Synod counts nodes in maintenance as unavailable. Older versions do not know that a node is about to
-        // stop.
+        // V6: Synod counts nodes in maintenance as unavailable. Without permits it does not know that a node is about
+        // to stop.
         if works(goal, &self.nodes(|node, _| !self.permits.contains_key(&node)), 0) {
             let log = &mut self.keyspaces[0];
             let next = log.newest.followed_by(goal.proposal().clone()).expect("it was valid");
