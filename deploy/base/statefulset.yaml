@@ -80,9 +80,9 @@ spec:
                   key: reluctance
             # This pod's certificate. The whole directory is mounted, because Kubernetes does not update subPath mounts in a
             # running pod.
-            - name: SYNOD_CERTIFICATES_CERTIFICATE
+            - name: SYNOD_CERTIFICATES_CERT_FILE
               value: /etc/synod/certificates/node-$(POD_INDEX).pem
-            - name: SYNOD_CERTIFICATES_KEY
+            - name: SYNOD_CERTIFICATES_KEY_FILE
               value: /etc/synod/certificates/node-$(POD_INDEX).key
             # A new cluster waits for `synod bootstrap`. Tests and unattended set-ups can instead put a deadline into this
             # ConfigMap: until then, nodes with empty disks create a cluster by themselves.
@@ -115,7 +115,7 @@ spec:
                   name: synod-security
                   key: client_port_operations
                   optional: true
-          # In a new installation this sets SYNOD_OPERATORS_TOKEN_FILE, for the node and for commands in the pod. A patch of
+          # In a new installation this sets SYNOD_ADMIN_TOKEN_FILE, for the node and for commands in the pod. A patch of
           # `envFrom` replaces the list, so it must repeat this entry.
           envFrom:
             - configMapRef: {name: synod-security, optional: true}
@@ -159,14 +159,14 @@ spec:
           lifecycle:
             preStop:
               # Waits until all quorums can tolerate the loss of this node, then transfers leadership and sends clients to other
-              # nodes. `--leave` is the name of `--wait` that images of 0.2.0 understand too.
+              # nodes.
               exec:
                 command:
                   - /usr/bin/synod
                   - drain
                   - --linger=5s
                   - --timeout=20s
-                  - --leave=50m
+                  - --wait=50m
           # No CPU limit: throttling causes slow fsyncs and leader elections.
           resources:
             requests:

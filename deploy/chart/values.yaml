@@ -42,9 +42,6 @@ addedNodes: null
 # The regions that were added after the bootstrap, like `regions` but without `nodes`: addedNodes lists all their
 # nodes. Only those regions need this value.
 addedRegions: []
-# Only for adopting pods of 0.1.0, which request no maintenance permit: whether this region had the component `turn`,
-# which allowed rolling updates and evictions.
-legacyRollingUpdate: null
 
 # Needs a tag or a digest: registry.example.com/synod:0.7.0
 image: ""
@@ -213,5 +210,3 @@ operator: false
 # Any other change, merged into the object KIND/NAME. Lists of named items are merged by name; other lists are replaced.
 #     {StatefulSet/synod: {spec: {template: {metadata: {annotations: {team: storage}}}}}}
 patches: {}
-
-# The names of 0.2.0 still work: founding (bootstrapUntil), joined (addedNodes) and turn (legacyRollingUpdate).

@@ -39,8 +39,8 @@ services:
     <<: *node
     environment:
       SYNOD_NODE: us-east-1-0
-      SYNOD_CERTIFICATES_CERTIFICATE: /certificates/node-1.pem
-      SYNOD_CERTIFICATES_KEY: /certificates/node-1.key
+      SYNOD_CERTIFICATES_CERT_FILE: /certificates/node-1.pem
+      SYNOD_CERTIFICATES_KEY_FILE: /certificates/node-1.key
       SYNOD_BOOTSTRAP: ${SYNOD_BOOTSTRAP:-false}
     volumes:
       - ./synod.toml:/etc/synod/synod.toml:ro
@@ -54,8 +54,8 @@ services:
     <<: *node
     environment:
       SYNOD_NODE: us-east-1-1
-      SYNOD_CERTIFICATES_CERTIFICATE: /certificates/node-2.pem
-      SYNOD_CERTIFICATES_KEY: /certificates/node-2.key
+      SYNOD_CERTIFICATES_CERT_FILE: /certificates/node-2.pem
+      SYNOD_CERTIFICATES_KEY_FILE: /certificates/node-2.key
       SYNOD_BOOTSTRAP: ${SYNOD_BOOTSTRAP:-false}
     volumes:
       - ./synod.toml:/etc/synod/synod.toml:ro
@@ -69,8 +69,8 @@ services:
     <<: *node
     environment:
       SYNOD_NODE: eu-west-1-0
-      SYNOD_CERTIFICATES_CERTIFICATE: /certificates/node-3.pem
-      SYNOD_CERTIFICATES_KEY: /certificates/node-3.key
+      SYNOD_CERTIFICATES_CERT_FILE: /certificates/node-3.pem
+      SYNOD_CERTIFICATES_KEY_FILE: /certificates/node-3.key
       SYNOD_BOOTSTRAP: ${SYNOD_BOOTSTRAP:-false}
     volumes:
       - ./synod.toml:/etc/synod/synod.toml:ro
@@ -84,8 +84,8 @@ services:
     <<: *node
     environment:
       SYNOD_NODE: eu-west-1-1
-      SYNOD_CERTIFICATES_CERTIFICATE: /certificates/node-4.pem
-      SYNOD_CERTIFICATES_KEY: /certificates/node-4.key
+      SYNOD_CERTIFICATES_CERT_FILE: /certificates/node-4.pem
+      SYNOD_CERTIFICATES_KEY_FILE: /certificates/node-4.key
       SYNOD_BOOTSTRAP: ${SYNOD_BOOTSTRAP:-false}
     volumes:
       - ./synod.toml:/etc/synod/synod.toml:ro
@@ -99,8 +99,8 @@ services:
     <<: *node
     environment:
       SYNOD_NODE: ap-northeast-1-0
-      SYNOD_CERTIFICATES_CERTIFICATE: /certificates/node-5.pem
-      SYNOD_CERTIFICATES_KEY: /certificates/node-5.key
+      SYNOD_CERTIFICATES_CERT_FILE: /certificates/node-5.pem
+      SYNOD_CERTIFICATES_KEY_FILE: /certificates/node-5.key
       SYNOD_BOOTSTRAP: ${SYNOD_BOOTSTRAP:-false}
     volumes:
       - ./synod.toml:/etc/synod/synod.toml:ro

@@ -24,8 +24,8 @@ def faults(synod):
         member, environment = members[name], service["environment"]
         wanted = {
             "SYNOD_NODE": name,
-            "SYNOD_CERTIFICATES_CERTIFICATE": f"/certificates/node-{member['node']}.pem",
-            "SYNOD_CERTIFICATES_KEY": f"/certificates/node-{member['node']}.key",
+            "SYNOD_CERTIFICATES_CERT_FILE": f"/certificates/node-{member['node']}.pem",
+            "SYNOD_CERTIFICATES_KEY_FILE": f"/certificates/node-{member['node']}.key",
             "SYNOD_BOOTSTRAP": "${SYNOD_BOOTSTRAP:-false}",
         }
         if environment != wanted:

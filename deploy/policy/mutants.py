@@ -97,7 +97,7 @@ MUTANTS = [
     ("stops_ask_for_leave", GRID, last(PDB("spec", "maxUnavailable", 0))),
     ("stops_ask_for_leave", FIVE, last(SET("spec", "updateStrategy", "rollingUpdate", "partition", 100))),
     ("stops_ask_for_leave", GRID, last(lambda region: container(region)["lifecycle"]["preStop"]["exec"]["command"].pop())),
-    ("stops_ask_for_leave", ONE, first(BOX("lifecycle", "preStop", "exec", "command", 4, "--leave=1m"))),
+    ("stops_ask_for_leave", ONE, first(BOX("lifecycle", "preStop", "exec", "command", 4, "--wait=1m"))),
     ("addresses_are_published", NESTED, first(drop("ServiceExport", "synod-peers"))),
     ("addresses_are_published", NESTED, first(of("ServiceExport", "synod-peers", put("apiVersion", "multicluster.x-k8s.io/v1alpha1")))),
     ("addresses_are_published", GRID, first(of("Service", "synod-0", drop_annotation("external-dns.kubernetes.io/hostname")))),
@@ -144,8 +144,8 @@ MUTANTS = [
     ("certificates_fit", NESTED, first(of("Certificate", "synod-1", put("spec", "uris", ["spiffe://example/region/us-east-1/node/1"])))),
     ("certificates_fit", NESTED, first(of("Certificate", "synod-1", put("spec", "usages", ["server auth"])))),
     ("certificates_fit", GRID, everywhere(patch_settings("/etc/synod/certificates/ca.pem", "/etc/synod/ca.pem"))),
-    ("certificates_fit", NESTED, first(variable("SYNOD_CERTIFICATES_KEY", "/etc/synod/certificates/node-0.key"))),
-    ("certificates_fit", GRID, first(variable("SYNOD_CERTIFICATES_CERTIFICATE", "/etc/synod/certificates/node-0.pem"))),
+    ("certificates_fit", NESTED, first(variable("SYNOD_CERTIFICATES_KEY_FILE", "/etc/synod/certificates/node-0.key"))),
+    ("certificates_fit", GRID, first(variable("SYNOD_CERTIFICATES_CERT_FILE", "/etc/synod/certificates/node-0.pem"))),
     ("certificates_fit", GRID, first(lambda region: [
         mount.update(subPath="all") for mount in container(region)["volumeMounts"] if mount["name"] == "certificates"
     ])),
@@ -189,7 +189,7 @@ MUTANTS = [
     ("backups_are_made", NESTED, last(JOB("jobTemplate", "spec", "activeDeadlineSeconds", 86400))),
     ("backups_are_made", NESTED, last(JOB("jobTemplate", "spec", "template", "metadata", "labels", "app.kubernetes.io/name", "synod"))),
     ("backups_are_made", NESTED, last(JOB("jobTemplate", "spec", "template", "metadata", "labels", "synod.dev/client", "false"))),
-    ("backups_are_made", NESTED, last(JOB(*JOB_POD, "initContainers", 0, "args", 2, "--into=/tmp"))),
+    ("backups_are_made", NESTED, last(JOB(*JOB_POD, "initContainers", 0, "args", 2, "--out=/tmp"))),
     ("backups_are_made", NESTED, last(JOB(*JOB_POD, "initContainers", 0, "args", 4, "--all-keyspaces"))),
     ("backups_are_made", NESTED, last(JOB(*JOB_POD, "containers", 0, "args", ["--help"]))),
     ("backups_are_made", NESTED, last(JOB(*JOB_POD, "containers", 0, "image", "registry.example.com/synod:0.0.9"))),

@@ -98,7 +98,7 @@ def stops_ask_for_leave(region):
         yield f"the budget is {region.budget}: with 0 no machine can be drained, with more the region's clients may have no near node"
     if region.partition:
         yield f"the partition {region.partition} holds rolling updates back"
-    if drain_seconds(region).get("--leave", 0) < RETURN_SECONDS:
+    if drain_seconds(region).get("--wait", 0) < RETURN_SECONDS:
         yield f"a pod does not wait for leave for the {RETURN_SECONDS} s that another one may take to come back"
 
 
@@ -277,7 +277,7 @@ def grace_suffices(region):
     linger, timeout = told["--linger"], told["--timeout"]
     if not 0 < linger <= timeout / 2:
         yield f"of {timeout:.0f} s for draining, {linger:.0f} s are for the news alone"
-    needed = told.get("--leave", 0) + timeout + STOP_SECONDS + GRACE_SPARE_SECONDS
+    needed = told.get("--wait", 0) + timeout + STOP_SECONDS + GRACE_SPARE_SECONDS
     grace = region.pod["terminationGracePeriodSeconds"]
     if grace < needed:
         yield f"the grace period is {grace} s; {needed:.0f} s are needed"
@@ -306,7 +306,7 @@ def certificates_fit(region):
     for index, member in enumerate(members(region)):
         environment = region.environment(index)
         found = {path: (volumes.get(volume), inside) for path, volume, inside in mounted(region, index)}
-        for key in ("authority", "certificate", "key"):
+        for key in ("ca_file", "cert_file", "key_file"):
             path = environment.get(f"SYNOD_CERTIFICATES_{key.upper()}", settings["certificates"].get(key, ""))
             folder, _, inside = path.rpartition("/")
             volume, below = found.get(folder, (None, None))
@@ -315,13 +315,13 @@ def certificates_fit(region):
                 continue
             if below:
                 yield f"{member['name']}: {folder} is a part of a volume, which is not renewed while the pod runs"
-            if "secret" in volume and key != "authority" and not inside.startswith(f"node-{index}."):
+            if "secret" in volume and key != "ca_file" and not inside.startswith(f"node-{index}."):
                 yield f"{member['name']}: {path} would be {inside} of the Secret"
             if "projected" not in volume:
                 continue
             sources = [item for source in volume["projected"]["sources"] for item in source.values()]
             named = [s["name"] for s in sources if any(item["path"] == inside for item in s["items"])]
-            if key == "authority":
+            if key == "ca_file":
                 # Operators cannot add a second authority to a Secret that cert-manager writes. The chart's own serves one region only.
                 if named != ["synod-authority"] and not (named == ["synod-ca"] and alone(region)):
                     yield f"{member['name']}: {path} comes from {named}"
@@ -473,12 +473,14 @@ def backups_are_made(region):
         ports = {name: port["containerPort"] for name, port in container_ports(region).items()}
         source, folder = [f"--endpoints=synod.synod.svc:{ports['clients']}"], "/backups"
         if "--all-keyspaces" in save["args"]:
-            token = region.environment(0).get("SYNOD_OPERATORS_TOKEN_FILE")
-            nodes = [f"--endpoint=synod-{index}.synod-peers.synod.svc:{ports['http']}" for index in range(3)]
+            token = "/etc/synod/operators/token"
+            if "SYNOD_ADMIN_TOKEN_FILE" not in region.environment(0):
+                yield "the nodes have no admin token, which the job needs"
+            nodes = [f"--endpoints=synod-{index}.synod-peers.synod.svc:{ports['http']}" for index in range(3)]
             source, folder = ["--all-keyspaces", f"--token-file={token}", *nodes], "/backups/default"
             if not (region.pod.get("hostNetwork") or region.find("NetworkPolicy", "synod-backup")):
                 yield "the job's pod may not reach the port for operators"
-        wanted = ["snapshot", "save", "--into=/backups", *source]
+        wanted = ["snapshot", "save", "--out=/backups", *source]
         if [argument for argument in save["args"] if not argument.startswith("--keep=")] != wanted:
             yield f"the job runs {save['args']}"
         if verify["args"][:3] != ["snapshot", "status", folder]:

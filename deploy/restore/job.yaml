@@ -39,9 +39,9 @@ spec:
             - /backups/BACKUP
             - --keyspace=KEYSPACE
             - --token-file=/etc/synod/operators/token
-            - --endpoint=synod-0.synod-peers.$(NAMESPACE).svc:7480
-            - --endpoint=synod-1.synod-peers.$(NAMESPACE).svc:7480
-            - --endpoint=synod-2.synod-peers.$(NAMESPACE).svc:7480
+            - --endpoints=synod-0.synod-peers.$(NAMESPACE).svc:7480
+            - --endpoints=synod-1.synod-peers.$(NAMESPACE).svc:7480
+            - --endpoints=synod-2.synod-peers.$(NAMESPACE).svc:7480
             # With TLS:
             # - --cacert=/etc/synod/tls/ca.crt
           env:

@@ -53,9 +53,9 @@ spec:
               name: synod-region
               key: region
         # The settings are validated as a whole, but these files need not exist yet.
-        - name: SYNOD_CERTIFICATES_CERTIFICATE
+        - name: SYNOD_CERTIFICATES_CERT_FILE
           value: /etc/synod/certificates/node-INDEX.pem
-        - name: SYNOD_CERTIFICATES_KEY
+        - name: SYNOD_CERTIFICATES_KEY_FILE
           value: /etc/synod/certificates/node-INDEX.key
       securityContext: *security
       volumeMounts:

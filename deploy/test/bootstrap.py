@@ -36,8 +36,8 @@ def certify(region: Region, synod: str, directory: Path) -> dict[str, dict[str, 
 def back_up(region: Region, pods: list[Pod], directory: Path) -> Iterator[str]:
     """The CronJob saves every keyspace, although the first node that it asks has stopped."""
     first = pods[0]
-    token = first.inside(first.environment["SYNOD_OPERATORS_TOKEN_FILE"])
-    operator = ["--token-file", token, "--endpoint", f"{first.address}:{first.port('http')}"]
+    token = first.inside(first.environment["SYNOD_ADMIN_TOKEN_FILE"])
+    operator = ["--token-file", token, "--endpoints", f"{first.address}:{first.port('http')}"]
     subprocess.run([first.synod, "keyspace", "create", "shop", "--home", region.name, *operator], stdout=subprocess.DEVNULL, check=True)
     first.terminate()
     if first.wait() != 0 or first.drained != 0:

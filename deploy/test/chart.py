@@ -6,13 +6,11 @@
 
 import argparse
 import copy
-import hashlib
 import json
 import os
 import re
 import subprocess
 import sys
-import tomllib
 from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path
@@ -80,7 +78,7 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         f"{NODE} env -1": {"name": "SYNOD_LISTEN_PEERS", "value": "[::]:7400"}, "Service/synod spec ports 1 port": 2479,
     }),
     ({"terminationGracePeriodSeconds": 60}, [], {
-        f"{POD} terminationGracePeriodSeconds": 60, f"{NODE} lifecycle preStop exec command -1": "--leave=15s",
+        f"{POD} terminationGracePeriodSeconds": 60, f"{NODE} lifecycle preStop exec command -1": "--wait=15s",
     }),
     ({"backup": {"enabled": True, "keyspaces": "default"}}, [], {
         f"{JOB} initContainers 0 args -1": "--endpoints=synod.synod.svc:2379", "Secret/synod-operators": None,
@@ -122,11 +120,10 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         f"{RESTORE} containers 0 args 8": "--identity=/etc/synod/identity/identity", f"{RESTORE} volumes 2 secret secretName": "keys",
     }),
     ({"topology": "nested-3x3/ap-northeast-1", "restore": {"default": "."}}, [], {
-        f"{RESTORE} containers 0 args 2": "/backups/.", f"{NODE} env -1 name": "SYNOD_OPERATORS_TOKEN_FILE",
+        f"{RESTORE} containers 0 args 2": "/backups/.", f"{NODE} env -1 name": "SYNOD_ADMIN_TOKEN_FILE",
         "NetworkPolicy/synod-backup kind": "NetworkPolicy", "Secret/synod-operators kind": "Secret",
     }),
-    (NAMES | {"topology": "nested-3x3/us-east-1", "legacyRollingUpdate": False, "backup": {"enabled": False}}, [], {
-        "PodDisruptionBudget/synod spec maxUnavailable": 0, "StatefulSet/synod spec updateStrategy rollingUpdate partition": 100,
+    (NAMES | {"topology": "nested-3x3/us-east-1", "backup": {"enabled": False}}, [], {
         "ConfigMap/synod-region data reluctance": "2", "CronJob/synod-backup": None, "PersistentVolumeClaim/synod-backups": None,
         "Certificate/synod-0 spec uris": ["spiffe://orders/region/us-east-1/node/7"],
     }),
@@ -153,6 +150,8 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"image": "registry.acme.test:5000/synod"}, "a version or a digest"),
     ({"terminationGracePeriodSeconds": 30}, "terminationGracePeriodSeconds"),
     ({"image": "synod:latest"}, "a version or a digest"),
+    ({"turn": True}, "--set turn=null"),
+    ({"legacyRollingUpdate": False}, "pods of 0.1.0 are not supported"),
     ({"addedNodes": [3]}, "initial member local-2"),
     ({"settings": {"log": {"levl": "debug"}}}, "there is no log.levl"),
     ({"settings": {"scrub": {"rest": "1h", "pause": "2h"}}}, "scrub.rest is the old name of scrub.pause"),
@@ -191,13 +190,7 @@ def golden(topology: str, region: str) -> Region:
 
 
 def same_as_manifests(package: Path) -> Iterator[str]:
-    """The packaged chart makes the manifests' objects, and the StatefulSets of the released ones."""
-    released = tomllib.loads(Path(__file__).with_name("released.toml").read_text())
-    for name, digest in released["digests"].items():
-        adopting = {"topology": name, "image": released["image"], "legacyRollingUpdate": name not in released["without_turn"]}
-        spec = at(template(adopting, chart=package), "StatefulSet/synod spec")
-        if not hashlib.sha256(json.dumps(spec, sort_keys=True).encode()).hexdigest().startswith(digest):
-            yield f"{name}: the adoption of a released installation would change its StatefulSet"
+    """The packaged chart makes the manifests' objects."""
     cases = [(t, r, {"topology": f"{t}/{r}"}) for t in manifests.topologies() for r in manifests.regions(t)]
     cases.append(("nested-3x3", "ap-northeast-1", {"manifests": manifests.golden("nested-3x3", "ap-northeast-1").read_text()}))
     for topology, region, values in cases:
@@ -258,7 +251,6 @@ def old_names_work() -> Iterator[str]:
         ({"founding": soon}, {"bootstrapUntil": soon}, {"bootstrapUntil": later}),
         ({"founding": soon}, {"bootstrapUntil": soon}, {"bootstrapUntil": ""}),
         ({"joined": [4]}, {"addedNodes": [4]}, {"addedNodes": []}),
-        ({"turn": True}, {"legacyRollingUpdate": True}, {"legacyRollingUpdate": False}),
     ]
     for old, new, override in cases:
         if render(old) != render(new) or render(old) == render(override) or render(old | override) != render(override):
@@ -270,6 +262,11 @@ def old_names_work() -> Iterator[str]:
     settings = dict.fromkeys(renamed, "1s") | {"limits.keyspace_scheduling": "off"}
     if render({"settings": settings}) != render({"settings": {renamed[new]: value for new, value in settings.items()}}):
         yield "the old and new names of settings render different objects"
+    if render({"turn": None, "legacyRollingUpdate": None}) != render({}):
+        yield "the empty values that --reuse-values carries over have an effect"
+    patched = [render(chart_settings.patch({key: "5s"})) for key in ("hand_back", "failback_delay")]
+    if patched[0] != patched[1]:
+        yield "the old and new names of a variable in a patch render different objects"
 
 
 def refused(values: Object, words: str, running: list[Object]) -> Iterator[str]:
@@ -298,20 +295,15 @@ def running_cluster_is_protected() -> Iterator[str]:
     regions = ["us-east-1", "eu-west-1", "ap-northeast-1", "sa-east-1"]
     nested["data"]["synod.toml"] = re.sub(r"2 of \(.*\)", "zones 2x2/2x2", nested["data"]["synod.toml"])
     for count in (3, 4):
-        # The system of 0.3.0 stays, but would be invalid with a fourth region.
+        # This system stays, but would be invalid with a fourth region.
         grown = {"regions": regions[:count], "tls": {"enabled": True}, "monitoring": {"enabled": False}}
         objects = template(chart_access.NESTED | RANGES | grown, running=[nested])
         if ("zones 2x2/2x2" in at(objects, "ConfigMap/synod-settings data synod.toml")) != (count == 3):
-            yield f"nested-3x3 of 0.3.0 gets the wrong system with {count} regions"
+            yield f"nested-3x3 with zones gets the wrong system with {count} regions"
     yield from refused(chart_access.NESTED | RANGES | {"regions": regions[::-1]}, "a different cluster", [nested])
-    # Pods of 0.2.0 are adopted as they are.
-    earlier = copy.deepcopy(running)
-    node = at(earlier, NODE)
-    del node["env"][9:], node["envFrom"], node["volumeMounts"][-1], at(earlier, POD)["volumes"][-1]
-    for probe in ("startupProbe", "livenessProbe"):
-        del node[probe]["terminationGracePeriodSeconds"]
-    if at(template({}, running=[certificates, *earlier]), NODE) != node:
-        yield "the adoption of pods of 0.2.0 would restart them"
+    outdated = copy.deepcopy(running)
+    del at(outdated, NODE)["livenessProbe"]["terminationGracePeriodSeconds"]
+    yield from refused({}, "upgrade them to 0.7.0 first", [certificates, *outdated])
     for values, objects in (({}, running), ({"image": IMAGE}, released), ({"certificates": "cert-manager"}, [ca])):
         if anew := {"Role/synod-certifier", "Certificate/synod-ca"} & set(by_name(template(values, running=[certificates, *objects]))):
             yield f"with {values}, {anew} would create another CA"
@@ -403,7 +395,7 @@ def only_new_clusters_close_the_client_port() -> Iterator[str]:
         ("an added region", {"topology": "grid-3x3/d", "regions": list("abcd")} | RANGES, [], ["false"]),
         ("its upgrade", {}, installed, ["false"]),
         ("opening it", {"settings": {"admin": {"client_port_operations": True}}}, installed, ["true"]),
-        ("the upgrade of an older cluster", new, older, []),
+        ("the upgrade of an older cluster", new, older, [None]),
         ("an older cluster in Argo CD", expired, [], [None]),
         ("closing an older cluster", {"settings": {"admin": {"client_port_operations": False}}}, older, ["false"]),
     ]

@@ -47,12 +47,12 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         "PodMonitor/synod spec podMetricsEndpoints 0 tlsConfig ca secret name": "own",
     }),
     ({"settings": {"http_tls": HTTP_TLS}}, [], {f"{NODE} {probe}Probe httpGet scheme": "HTTPS" for probe in ("startup", "liveness", "readiness")}),
-    (NEW | NESTED, [], {"Secret/synod-operators kind": "Secret", "ConfigMap/synod-security data SYNOD_OPERATORS_TOKEN_FILE": "/etc/synod/default-token/token"}),
+    (NEW | NESTED, [], {"Secret/synod-operators kind": "Secret", "ConfigMap/synod-security data SYNOD_ADMIN_TOKEN_FILE": "/etc/synod/default-token/token"}),
     (NEW | NESTED | {"adminToken": {"value": TOKEN}}, [], {
         "Secret/synod-operators data token": b64encode(TOKEN.encode()).decode(),
     }),
-    (NEW | NESTED | {"adminToken": {"existingSecret": True}}, [], {"Secret/synod-operators": None, f"{NODE} env -1 name": "SYNOD_OPERATORS_TOKEN_FILE"}),
-    (NEW | NESTED | {"adminToken": {"enabled": False}}, [], {"Secret/synod-operators": None, "ConfigMap/synod-security data SYNOD_OPERATORS_TOKEN_FILE": None}),
+    (NEW | NESTED | {"adminToken": {"existingSecret": True}}, [], {"Secret/synod-operators": None, f"{NODE} env -1 name": "SYNOD_ADMIN_TOKEN_FILE"}),
+    (NEW | NESTED | {"adminToken": {"enabled": False}}, [], {"Secret/synod-operators": None, "ConfigMap/synod-security data SYNOD_ADMIN_TOKEN_FILE": None}),
     ({}, [], {"ClusterRole/synod-zones-synod": None, f"{NODE} env 10 name": "SYNOD_ADVERTISE_ZONE"}),
     ({"settings": {"listen": {"keyspaces": f"{ORDERS}, private=127.0.0.1:2480"}}}, [], OPEN),
     ({"patches": {"StatefulSet/synod": PORT_PATCH, "Service/synod": {"spec": {"ports": [{"name": "orders", "port": 2479}]}}}}, [], OPEN),
@@ -125,7 +125,7 @@ def regions_derive_one_token() -> Iterator[str]:
 
     if not token("us-east-1", "b25l") == token("eu-west-1", "b25l") != token("eu-west-1", "dHdv"):
         yield "the token must depend on the CA's key, and not on the region"
-    security = {"apiVersion": "v1", "kind": "ConfigMap", "data": {"SYNOD_OPERATORS_TOKEN_FILE": "token"}}
+    security = {"apiVersion": "v1", "kind": "ConfigMap", "data": {"SYNOD_ADMIN_TOKEN_FILE": "token"}}
     security["metadata"] = {"name": "synod-security", "annotations": {"meta.helm.sh/release-name": "synod"}}
     if token("eu-west-1", "b25l", security) == token("eu-west-1", "b25l"):
         yield "a deleted token is derived again"
@@ -167,7 +167,7 @@ def keyspace_ports_stay_limited() -> Iterator[str]:
             if any({"port": 7400, "protocol": "TCP"} in entry["ports"] for entry in item["spec"].get("ingress", [])):
                 yield f"{item['metadata']['name']} exposes a keyspace on the port of the host probes"
 
-    # Manifests from before 0.7.0 do not admit host probes.
+    # A user's manifests need not admit host probes.
     for admits_probes in (True, False):
         own = Region.load("", "", MANIFESTS)
         rules = own.one("NetworkPolicy", "synod")["spec"]["ingress"]

@@ -39,7 +39,7 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
     }),
     ({"continuousBackup": ENCRYPTED}, [], {
         f"{NODE} env -4": {"name": "SYNOD_BACKUP_RECIPIENTS", "value": ",".join(RECIPIENTS)},
-        f"{NODE} env -2 name": "SYNOD_OPERATORS_TOKEN_FILE", f"{DRILL} volumes 2 secret secretName": "keys",
+        f"{NODE} env -2 name": "SYNOD_ADMIN_TOKEN_FILE", f"{DRILL} volumes 2 secret secretName": "keys",
         f"{DRILL} containers 0 envFrom 0 secretRef name": "synod-bucket", "NetworkPolicy/synod-drill spec ingress 0 ports 0 port": 7480,
     }),
     ({"continuousBackup": {"url": URL, "drill": DAILY | {"size": "5Gi", "flags": ["--skip=cache"]}}, "manifests": MANIFESTS}, [], {

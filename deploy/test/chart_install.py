@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Installs the chart in a real API server: every network with every quorum system, over the chart of 0.6.0, and with
-certificates from values through renewals, rollbacks and a reinstallation.
+"""Installs the chart in a real API server: every network with every quorum system, over the last release,
+and with certificates from values through renewals, rollbacks and a reinstallation.
 
     chart_install.py --synod PATH
 """
@@ -10,6 +10,7 @@ import copy
 import json
 import subprocess
 import sys
+import tomllib
 from base64 import b64decode
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
@@ -23,7 +24,6 @@ from helm import CHART, HelmError, Object
 from rig.apiserver import ApiServer, standalone, wait_for
 from rig.repository import released_deploy
 
-COMMIT_0_6_0 = "137e5712"
 # The API server knows these kinds without their schemas, which chart.py checks.
 CUSTOM_KINDS = {
     "multicluster.x-k8s.io/v1alpha1": ["ServiceExport"],
@@ -135,7 +135,7 @@ def combinations_are_accepted(kubernetes: ApiServer) -> Iterator[str]:
 
 def released_chart_upgrades(kubernetes: ApiServer, directory: Path) -> Iterator[str]:
     try:
-        released = released_deploy(directory, COMMIT_0_6_0) / "chart"
+        released = released_deploy(directory) / "chart"
     except subprocess.CalledProcessError:
         print("LEFT OUT: this clone does not have the commit of the release", file=sys.stderr)
         return
@@ -145,12 +145,14 @@ def released_chart_upgrades(kubernetes: ApiServer, directory: Path) -> Iterator[
         release.apply(values, chart=released)
         kubernetes.call("PATCH", f"{release.stateful_set}/status", {"status": {"replicas": 1, "readyReplicas": 1}})
         settings = f"/api/v1/namespaces/{name}/configmaps/synod-settings"
-        before = kubernetes.call("GET", settings)["data"]
+        before = kubernetes.call("GET", settings)["data"]["synod.toml"].replace("\nauthority = ", "\nca_file = ")
         # The first upgrade lacks the defaults of newer values.
         release.apply({}, "--reuse-values")
         release.apply(values)
-        if release.generation() != 1 or kubernetes.call("GET", settings)["data"] != before:
-            yield f"{name}: an upgrade with the old values changes the StatefulSet or the settings"
+        after = kubernetes.call("GET", settings)["data"]["synod.toml"]
+        # The renamed variables and flags change the StatefulSet once.
+        if release.generation() != 2 or tomllib.loads(after) != tomllib.loads(before):
+            yield f"{name}: upgrades with the old values change the settings, or do not restart the pods exactly once"
 
 
 def issue(synod: Path, directory: Path, namespace: str = "shop") -> Object:

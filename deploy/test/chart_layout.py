@@ -53,7 +53,7 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
             "StatefulSet/synod spec replicas": 5,
             f"{POD} topologySpreadConstraints 0 minDomains": 3,
             "ConfigMap/synod-region data reluctance": "1",
-            f"{BACKUP} initContainers 0 args -1": "--endpoint=synod-4.synod-peers.synod.svc:7480",
+            f"{BACKUP} initContainers 0 args -1": "--endpoints=synod-4.synod-peers.synod.svc:7480",
             "ServiceExport/synod-peers apiVersion": "multicluster.x-k8s.io/v1alpha1",
             "StorageClass/synod": None,
             "PodMonitor/synod": None,

@@ -15,12 +15,11 @@ from tempfile import TemporaryDirectory
 from rig.apiserver import ApiServer, standalone
 from rig.repository import ROOT, manual, released_deploy
 
-COMMIT_0_4_0, COMMIT_0_5_0 = "04ea1173", "63a90444"
 FIRST, SECOND, THIRD = (letter * 16 for letter in "abc")
 INSTALL = "helm -n synod install synod --create-namespace --set certificates=secret"
 UPGRADE = "helm -n synod upgrade synod deploy/chart --reuse-values"
 ROLLBACK = "helm -n synod rollback synod"
-UPGRADE_MANUAL = "docs/upgrading.md"
+CHART_MANUAL = "deploy/chart/README.md"
 REPLACE = f"kubectl -n synod patch secret synod-operators -p 'stringData: {{token: {THIRD}}}'"
 READ = "kubectl -n synod get secret synod-operators -o jsonpath={.data.token} | base64 -d"
 REMOVE = "helm -n synod uninstall synod; kubectl -n synod delete secret/synod-operators configmap/synod-security --ignore-not-found"
@@ -37,22 +36,18 @@ CURRENT: Steps = [
 
 def steps_from_release(directory: Path) -> Steps:
     try:
-        chart = released_deploy(directory, COMMIT_0_4_0) / "chart"
+        chart = released_deploy(directory) / "chart"
     except subprocess.CalledProcessError:
         print("LEFT OUT: this clone does not have the commit of the release", file=sys.stderr)
         return []
     return [
-        (f"{REMOVE}; {INSTALL} {chart} --set adminToken.value={FIRST}; {UPGRADE} | grep 'WARNING.*client port'", FIRST),
-        (ROLLBACK, FIRST),
-        (f"{manual(UPGRADE_MANUAL, 'annotate secret')}{REPLACE}; {UPGRADE}; {ROLLBACK}", THIRD),
-        (f"{REMOVE}; {INSTALL} {chart} --set adminToken.enabled=true; token=$({READ}); {UPGRADE}; {ROLLBACK}; test $({READ}) = $token; {REPLACE}", THIRD),
-        (f"{REMOVE}; {INSTALL} {chart} --set adminToken.value={FIRST}; {REPLACE}; ({UPGRADE} 2>&1 || true) | grep 'has replaced'", THIRD),
-        (f"{UPGRADE} --set adminToken.value={THIRD}; {UPGRADE} --set adminToken.value={SECOND}", SECOND),
-        (f"{REMOVE}; {INSTALL} {chart} --set adminToken.value={FIRST}; {UPGRADE} --set adminToken.value={SECOND}", SECOND),
+        (f"{REMOVE}; {INSTALL} {chart} --set adminToken.value={FIRST}; {UPGRADE}; {ROLLBACK}", FIRST),
+        (f"{manual(CHART_MANUAL, 'annotate secret')}{REPLACE}; {UPGRADE}; {ROLLBACK}", THIRD),
+        (f"{UPGRADE} --set adminToken.value={SECOND}; {ROLLBACK}", SECOND),
     ]
 
 
-def rotation_steps(directory: Path) -> Steps:
+def rotation_steps() -> Steps:
     def store_ca(key: str) -> str:
         secret = f"kubectl -n synod create secret generic synod-ca --from-literal=tls.key={key}"
         return f"{secret} --dry-run=client -o yaml | kubectl apply -f -"
@@ -64,23 +59,15 @@ def rotation_steps(directory: Path) -> Steps:
     old, new = (sha256(f"admin token of example: {key}".encode()).hexdigest() for key in ("old", "new"))
     chosen = "d" * 64
     install = f"{REMOVE}; {store_ca('old')}; {INSTALL} --set topology=five-node-2-2-1/us-east-1"
-    steps = [
+    forget_hash = "kubectl -n synod patch secret synod-operators -p 'data: {derived-hash: null}'"
+    return [
         (f"{install} deploy/chart; {upgrade('is derived')}", old),
         (f"{store_ca('new')}; {upgrade('has been replaced')}", new),
         (f"{ROLLBACK}; {upgrade('is derived')}", new),
         (f"{REPLACE.replace(THIRD, chosen)}; {store_ca('old')}; {upgrade()}", chosen),
-    ]
-    directory.mkdir()
-    try:
-        chart = released_deploy(directory, COMMIT_0_5_0) / "chart"
-    except subprocess.CalledProcessError:
-        print("LEFT OUT: this clone does not have the commit of 0.5.0", file=sys.stderr)
-        return steps
-    return [
-        *steps,
-        (f"{install} {chart}; {upgrade('is derived')}", old),
+        (f"{install} deploy/chart; {forget_hash}; {upgrade('is derived')}", old),
         (f"{store_ca('new')}; {upgrade('has been replaced')}", new),
-        (f"{install} {chart}; {store_ca('new')}; {upgrade('earlier key')}", old),
+        (f"{install} deploy/chart; {forget_hash}; {store_ca('new')}; {upgrade('earlier key')}", old),
         (upgrade(options=f"--set adminToken.value={chosen}"), chosen),
     ]
 
@@ -98,7 +85,7 @@ def main() -> None:
     parser.add_argument("--synod", required=True, type=lambda path: Path(path).resolve())
     synod = parser.parse_args().synod
     with TemporaryDirectory(prefix="synod-rollback-") as directory:
-        steps = CURRENT + steps_from_release(Path(directory)) + rotation_steps(Path(directory, "0.5.0"))
+        steps = CURRENT + steps_from_release(Path(directory)) + rotation_steps()
         with standalone(synod) as kubernetes:
             run_steps(kubernetes, steps)
     print(f"chart rollback: {len(steps)} steps, 0 faults")

@@ -33,27 +33,33 @@ def node_errors(synod: str, settings: Object) -> list[Object]:
     return list(json.loads(done.stdout)["faults"]) if done.returncode else []
 
 
+def patch(settings: Object) -> Object:
+    """The values that set these settings with a patch of the nodes' variables."""
+    variables = [{"name": f"SYNOD_{key.replace('.', '_').upper()}", "value": value} for key, value in settings.items()]
+    pod = {"containers": [{"name": "synod", "env": variables}]}
+    return {"patches": {"StatefulSet/synod": {"spec": {"template": {"spec": pod}}}}}
+
+
 def chart_error(settings: Object) -> str:
     """Sets them with a patch, because the checks of other values would stop at the first error."""
-    variables = [{"name": f"SYNOD_{key.replace('.', '_').upper()}", "value": value} for key, value in settings.items()]
     try:
-        template({"patches": {"StatefulSet/synod": {"spec": {"template": {"spec": {"containers": [{"name": "synod", "env": variables}]}}}}}})
+        template(patch(settings))
     except HelmError as error:
         return str(error)
     return ""
 
 
 def faults(synod: str, quick: bool) -> Iterator[str]:
-    types, keys, renamed = (yaml.safe_load((CHART / f"files/{name}.yaml").read_text()) for name in ("setting-types", "settings", "renamed-settings"))
+    types, keys = (yaml.safe_load((CHART / f"files/{name}.yaml").read_text()) for name in ("setting-types", "settings"))
     fixed = r"cluster|node|data_dir|join|system|alpha|(member|certificates)\..*|listen\.(peers|clients|http)"
     yield from (f"files/setting-types.yaml lacks {key}" for key in keys if key not in types and not re.fullmatch(fixed, key))
     for sample in SAMPLES[:5] if quick else SAMPLES:
         # The node would read the token file.
-        settings = dict.fromkeys(types.keys() - {"operators.token_file"}, sample)
+        settings = dict.fromkeys(types.keys() - {"admin.token_file"}, sample)
         by_node = {error["key"] for error in node_errors(synod, settings) if not re.search(CONFLICTS, error["reason"])}
         # It checks this interval only under a valid compaction.mode.
         by_node |= {error["key"] for error in node_errors(synod, {"compaction.interval": sample})}
-        by_chart = {renamed.get(key, key) for key in re.findall(r'([\w.]+) is "', chart_error(settings))}
+        by_chart = set(re.findall(r'([\w.]+) is "', chart_error(settings)))
         if by_node != by_chart:
             yield f"{sample!r} is rejected only by the node for {by_node - by_chart}, and only by the chart for {by_chart - by_node}"
     for settings in COMBINATIONS:

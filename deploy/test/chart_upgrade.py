@@ -3,7 +3,8 @@
 
     chart_upgrade.py [--cases NUMBER] [--seed NUMBER]
 
-Any other difference in the StatefulSet would restart the pods of an upgraded installation. Needs the release's commit in this clone.
+Also checks that the release's manifests can be adopted, and that no pod gets two values under the two names of a
+variable. Needs the release's commit in this clone.
 """
 
 import argparse
@@ -20,17 +21,32 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+import yaml
 from helm import CHART, HelmError, Object, template
 from rig.repository import released_deploy
 
 NAMES = ["eu-west-1", "us-central1", "no"]
-POD_PATCH = {"spec": {"template": {"metadata": {"annotations": {"team": "db"}}, "spec": {"containers": [{"name": "side", "image": "side:1"}]}}}}
+CONTAINERS = [
+    {"name": "side", "image": "side:1"},
+    {"name": "synod", "env": [{"name": "SYNOD_CERTIFICATES_KEY", "value": "/etc/synod/certificates/own.key"}]},
+]
+POD_PATCH = {"spec": {"template": {"metadata": {"annotations": {"team": "db"}}, "spec": {"containers": CONTAINERS}}}}
+RENAMED = {
+    "SYNOD_CERTIFICATES_CERTIFICATE": "SYNOD_CERTIFICATES_CERT_FILE",
+    "SYNOD_CERTIFICATES_KEY": "SYNOD_CERTIFICATES_KEY_FILE",
+    "SYNOD_OPERATORS_TOKEN_FILE": "SYNOD_ADMIN_TOKEN_FILE",
+    "SYNOD_HAND_BACK": "SYNOD_FAILBACK_DELAY",
+    "--leave": "--wait",
+    "--into": "--out",
+    "--endpoint": "--endpoints",
+}
+OLD_NAME = re.compile(rf"({'|'.join(RENAMED)})\b")
 
 # Each value is given with a probability of one in four, as one of these.
 CHOICES: dict[str, list[Any]] = {
     "founding": [f"{datetime.now(UTC) + timedelta(hours=1):%FT%TZ}"],
     "peerRanges": [["10.8.0.0/16"], ["10.8.0.0/16", "10.9.0.0/16", "fd00::/8"]],
-    "turn": [True, False, None],
+    "turn": [None],
     "joined": [[10], [12, 11]],
     "image": ["registry.acme.test/synod:1.2.3"],
     "imagePullSecrets": [["pull", "other"]],
@@ -53,6 +69,8 @@ CHOICES: dict[str, list[Any]] = {
     ],
     "monitoring": [{"enabled": False}, {"enabled": True, "labels": {"release": "watch"}}, {"namespace": "watch"}],
     "operator": [True],
+    "terminationGracePeriodSeconds": [60],
+    "adminToken": [{"enabled": True}, {"enabled": False}, {"existingSecret": True}],
     "patches": [{"StatefulSet/synod": POD_PATCH, "PriorityClass/synod-critical": {"value": 5}, "Service/synod": {"spec": {"type": "NodePort"}}}],
 }
 
@@ -64,9 +82,6 @@ def random_case(rng: random.Random, rendered: list[Path]) -> tuple[Object, list[
     path = rng.choice(rendered)
     topology, kind = path.parent.name, rng.random()
     if kind < 0.3:
-        if values.get("turn") is not None:
-            # Pods of 0.1.0 have no self_join, so the place of its variable does not matter.
-            values.get("settings", {}).pop("self_join", None)
         # As a user might have adapted them.
         text = path.read_text().replace("2Gi", "3Gi").replace("synod.example.com", "db.acme.test").replace("2160h", "1000h")
         return values | {"manifests": text}, options
@@ -92,43 +107,77 @@ def render(chart: Path, values: Object, options: list[str]) -> Object:
             item["metadata"]["name"] = item["metadata"]["name"][:-9]
         item.pop({"Secret": "data", "PrometheusRule": "spec"}.get(item["kind"], ""), None)
         if text := item.get("data", {}).get("synod.toml"):
-            # Without zones, these two systems have the same quorums.
-            item["data"] = tomllib.loads(re.sub(r"2 of \(majority@.*\)", "zones 2x2/2x2", text))
+            item["data"] = tomllib.loads(text)
         objects[f"{item['kind']}/{item['metadata']['name']}"] = item
     return objects
 
 
-def remove_new_defaults(new: Object, released: Object, values: Object) -> None:
-    """Removes the default token and the zone. The chart omits both when it sees older pods."""
-    pod = new["StatefulSet/synod"]["spec"]["template"]["spec"]
-    node, added = pod["containers"][0], {"default-token", "SYNOD_ADVERTISE_ZONE"}
-    node.pop("envFrom", None)
-    if "founding" in values:
-        del new["ConfigMap/synod-security"]
-        if "Secret/synod-operators" not in released and new.pop("Secret/synod-operators", None):
-            added |= {"operators", "SYNOD_OPERATORS_TOKEN_FILE"}
-    for items in (node["env"], node["volumeMounts"], pod["volumes"]):
-        items[:] = [item for item in items if item["name"] not in added]
+def node_of(objects: Object) -> Object:
+    return dict(objects["StatefulSet/synod"]["spec"]["template"]["spec"]["containers"][0])
 
 
-def apply_intended_changes(released: Object, values: Object) -> None:
-    for name, item in released.items():
-        # The Certificates of manifests are the user's own.
-        if re.fullmatch(r"Certificate/synod-\d+", name) and "renewBefore" not in values.get("manifests", ""):
-            del item["spec"]["renewBefore"]
-    if "refused" in released or "manifests" in values:
+def normalize(objects: Object) -> Object:
+    """Removes the intended differences: old names, the order of variables, and the token's mount."""
+    if "refused" in objects:
+        return objects
+    result: Object = json.loads(OLD_NAME.sub(lambda name: RENAMED[name[1]], json.dumps(objects)))
+    files = result["ConfigMap/synod-settings"]["data"]["certificates"]
+    files["ca_file"] = files.pop("authority", files.get("ca_file"))
+    variables = node_of(result)["env"]
+    variables.sort(key=lambda variable: variable["name"])
+    for variable in variables:
+        if variable.get("value") == "/etc/synod/operators/token":
+            variable["value"] = "/etc/synod/default-token/token"
+    return result
+
+
+def name_faults(old: Object, new: Object, values: Object) -> Iterator[str]:
+    if "refused" in old or "refused" in new:
         return
-    for name in released.keys() & {"NetworkPolicy/synod", "NetworkPolicy/synod-peers"}:
-        for direction in ("ingress", "egress"):
-            released[name]["spec"][direction][0]["ports"].append({"port": 7400, "protocol": "TCP"})
-    del released["Service/synod"]["spec"]["trafficDistribution"]
-    if values.get("turn") is None:
-        node = released["StatefulSet/synod"]["spec"]["template"]["spec"]["containers"][0]
-        for probe in ("startupProbe", "livenessProbe"):
-            node[probe]["terminationGracePeriodSeconds"] = 20
-        node["env"].insert(9, {"name": "PEERS_SERVICE", "value": "synod-peers"})
-        source = {"name": "synod-security", "key": "client_port_operations", "optional": True}
-        node["env"].insert(10, {"name": "SYNOD_ADMIN_CLIENT_PORT_OPERATIONS", "valueFrom": {"configMapKeyRef": source}})
+    if "manifests" not in values and (name := OLD_NAME.search(json.dumps(new))):
+        yield f"the old name {name[1]} is rendered"
+    node = node_of(new)
+    # Argo CD leaves the release's ConfigMap in place.
+    stored = old.get("ConfigMap/synod-security", {}).get("data", {}) if "envFrom" in node else {}
+    environment = stored | {variable["name"]: variable.get("value") for variable in node["env"]}
+    for before, after in RENAMED.items():
+        if before in environment and environment.get(after, environment[before]) != environment[before]:
+            yield f"{before} and {after} have different values"
+    token = environment.get("SYNOD_ADMIN_TOKEN_FILE") or environment.get("SYNOD_OPERATORS_TOKEN_FILE")
+    if token and not any(token.startswith(f"{mount['mountPath']}/") for mount in node["volumeMounts"]):
+        yield f"{token} is not mounted"
+
+
+def adoption_faults(released: Path) -> Iterator[str]:
+    """The release's manifests are adopted unchanged, also with the component that gives the nodes a token."""
+    (released / "own").mkdir()
+    components = ["../components/backup", "../components/backup-keyspaces"]
+    overlay = {"resources": ["../topologies/one-cluster/local"], "components": components}
+    (released / "own/kustomization.yaml").write_text(json.dumps(overlay))
+    with_token = subprocess.check_output(["kubectl", "kustomize", released / "own"], text=True)
+    cases: list[tuple[str, Object]] = [
+        ((released / "rendered/grid-3x3/eu-west-1.yaml").read_text(), {}),
+        (with_token, {"adminToken": {"enabled": True}}),
+    ]
+    for text, values in cases:
+        try:
+            template(values | {"manifests": text}, running=list(yaml.safe_load_all(text)))
+        except HelmError as error:
+            yield f"the release's manifests are not adopted with {values}: {error}"
+
+
+def running_release_faults(chart: Path) -> Iterator[str]:
+    """The ConfigMap keeps its variable, which pods of both templates read during the rollout."""
+    values = {"certificates": "secret", "operator": True, "founding": CHOICES["founding"][0]}
+    running = template(values, chart=chart)
+    for item in running:
+        item["metadata"]["annotations"] = {"meta.helm.sh/release-name": "synod"}
+    without_token = {"operator": False, "adminToken": {"enabled": False}}
+    for more, wanted in (({}, ["SYNOD_OPERATORS_TOKEN_FILE"]), (without_token, [])):
+        objects = template(values | more, running=running)
+        (stored,) = [item["data"] for item in objects if item["metadata"]["name"] == "synod-security"]
+        if (found := [name for name in stored if name.endswith("_TOKEN_FILE")]) != wanted:
+            yield f"after an upgrade with {more}, synod-security has {found}"
 
 
 def differences(path: str, old: Any, new: Any) -> Iterator[str]:
@@ -154,16 +203,16 @@ def main() -> int:
         except subprocess.CalledProcessError:
             print("LEFT OUT: this clone does not have the commit of the release", file=sys.stderr)
             return 0
+        for fault in (*adoption_faults(released), *running_release_faults(released / "chart")):
+            faults += 1
+            print(fault, file=sys.stderr)
         rendered = sorted(released.glob("rendered/*/*.yaml"))
         rendered += 3 * [released / "rendered/one-cluster/local.yaml"]
         for _ in range(arguments.cases):
             values, options = random_case(rng, rendered)
             old, new = render(released / "chart", values, options), render(CHART, values, options)
-            apply_intended_changes(old, values)
-            if "refused" not in new:
-                remove_new_defaults(new, old, values)
             refused += "refused" in old
-            if found := list(differences("", old, new)):
+            if found := [*differences("", normalize(old), normalize(new)), *name_faults(old, new, values)]:
                 faults += 1
                 shown = values | ({"manifests": "…"} if "manifests" in values else {})
                 print(f"with {json.dumps(shown)} {' '.join(options)}:", *found[:5], sep="\n   ", file=sys.stderr)

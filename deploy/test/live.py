@@ -151,13 +151,13 @@ class Trial:
 
     def has_leave(self, name):
         """Asks for leave, as an operator does."""
-        line = [self.synod, "absence", "ask", name, "--endpoint", self.commands(name)]
+        line = [self.synod, "maintenance", "request", name, "--endpoints", self.commands(name)]
         return subprocess.run(line, capture_output=True, check=False, timeout=120).returncode == 0
 
     def hold_down(self):
         """Stops the leader, and a pod of each other region if it gets leave, and writes meanwhile."""
         leader = self.leader()
-        wait_for("all leaves have ended", lambda: "no node" in self.operate("", "absence"))
+        wait_for("all leaves have ended", lambda: "no node" in self.operate("", "maintenance"))
         wait_for(f"{leader} gets leave", lambda: self.has_leave(leader))
         others = [f"{region.name}-0" for region in self.regions if region is not self.pods[leader].region]
         names = sorted([leader, *filter(self.has_leave, others)])
@@ -195,7 +195,7 @@ class Trial:
 
     def operate(self, name, *arguments):
         """Runs a command as an operator does while one pod is away; its output."""
-        line = [self.synod, *arguments, "--endpoint", self.commands(name)]
+        line = [self.synod, *arguments, "--endpoints", self.commands(name)]
         done = subprocess.run(line, capture_output=True, text=True, check=False, timeout=120)
         self.check(done.returncode == 0, f"{' '.join(arguments)}: {done.stderr.strip()}")
         return done.stdout
@@ -225,7 +225,7 @@ class Trial:
         self.stop([name])
         pod.lose_disk()
         document = self.folder / f"{name}.toml"
-        self.operate(name, "member", "replace", name, "--out", str(document), "--patience", "90s")
+        self.operate(name, "member", "replace", name, "--out", str(document), "--wait", "90s")
         life = self.begin_anew(name, document)
         # Its earlier document does no harm while it has its data.
         pod.tell({document.name: document.read_text()})

@@ -59,7 +59,7 @@ def nodes_are_left_to_it() -> Iterator[str]:
     made = template({"operator": True, "image": "synod:1", "certificates": "secret"}, running=running)
     wanted = {
         "StatefulSet/synod spec replicas": 5, "StatefulSet/synod spec updateStrategy": {"type": "OnDelete"}, f"{node} image": IMAGE,
-        f"{node} env -1 name": "SYNOD_OPERATORS_TOKEN_FILE", "Secret/synod-operators kind": "Secret",
+        f"{node} env -1 name": "SYNOD_ADMIN_TOKEN_FILE", "Secret/synod-operators kind": "Secret",
     }
     yield from (f"with operator=true, {path} is {at(made, path)}, not {value}" for path, value in wanted.items() if at(made, path) != value)
 

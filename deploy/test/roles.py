@@ -21,7 +21,7 @@ from drill import ADMIN, HOST, HTTP, RISKS, TIMEOUT_SECONDS, Cluster
 from helm import CHART, Object, template
 
 WITHOUT_TOKEN = {name: value for name, value in ADMIN.items() if name.startswith("ETCDCTL_")}
-ENDPOINTS = [f"--endpoint={HOST.format(index)}:{HTTP}" for index in range(3)]
+ENDPOINTS = [f"--endpoints={HOST.format(index)}:{HTTP}" for index in range(3)]
 OPERATOR_COMMANDS = [
     ["keyspace", "create", "tenant", "--home=near", *RISKS],
     ["quorum", "apply", "--keyspace", "tenant", "--system=counts 3/2", "--wait=20s", *RISKS],
@@ -54,7 +54,7 @@ def backup_faults(cluster: Cluster) -> Iterator[str]:
     pod = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
     if [volume["secret"]["secretName"] for volume in pod["volumes"] if "secret" in volume] != ["own"]:
         yield "the backup job mounts another Secret than backup.tokenSecret"
-    line = " ".join(flag for flag in pod["initContainers"][0]["args"] if not flag.startswith("--endpoint=")).replace("=/backups", "=backups")
+    line = " ".join(flag for flag in pod["initContainers"][0]["args"] if not flag.startswith("--endpoints=")).replace("=/backups", "=backups")
     Path("backups").mkdir()
     for role, wanted in (("viewer", set()), ("maintainer", set()), ("backup", {"default", "near"})):
         done = cluster.run([*line.replace("/etc/synod/operators/token", f"{role}.token").split(), *ENDPOINTS], WITHOUT_TOKEN)
@@ -65,15 +65,15 @@ def backup_faults(cluster: Cluster) -> Iterator[str]:
 def operator_faults(cluster: Cluster) -> Iterator[str]:
     if "synod-operators" in json.dumps(template({"tokenSecret": "own"}, chart=CHART.parent / "operator/chart")):
         yield "the operator mounts the nodes' token in spite of tokenSecret"
-    for path in ("/v1/status", "/v1/keyspaces", "/v1/verdict", "/v1/absence", "/keyspaces/near/v1/status"):
+    for path in ("/v1/status", "/v1/keyspaces", "/v1/verdict", "/v1/maintenance", "/keyspaces/near/v1/status"):
         if (code := request(path)) != 200:
             yield f"GET {path} without a token: {code}"
     for role, wanted in (("viewer", 403), ("backup", 403), ("maintainer", 200)):
-        if (code := request("/v1/absence", role, {"node": "m2", "seconds": 5})) != wanted:
+        if (code := request("/v1/maintenance", role, {"node": "m2", "seconds": 5})) != wanted:
             yield f"a permit as {role}: {code}"
     for command in OPERATOR_COMMANDS:
         arguments = [*command, "--output=json", *ENDPOINTS]
-        denied = cluster.run(arguments, WITHOUT_TOKEN | {"SYNOD_OPERATORS_TOKEN_FILE": "maintainer.token"})
+        denied = cluster.run(arguments, WITHOUT_TOKEN | {"SYNOD_ADMIN_TOKEN_FILE": "maintainer.token"})
         if denied.returncode == 0 or "needs the role admin" not in denied.stdout + denied.stderr:
             yield f"{' '.join(command[:2])} as maintainer: {denied.stdout}{denied.stderr}"
         cluster.administer(*arguments, "--token-file=admin.token")

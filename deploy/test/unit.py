@@ -44,7 +44,7 @@ data_dir = "/var/lib/synod"
 system = "majority"
 storage = { reserve_bytes = "16MiB" }
 listen = { clients = "0.0.0.0:2379", http = "0.0.0.0:HTTP" }
-certificates = { authority = "certificates/ca.pem", certificate = "certificates/node.pem", key = "certificates/node.key" }
+certificates = { ca_file = "certificates/ca.pem", cert_file = "certificates/node.pem", key_file = "certificates/node.key" }
 member = [{ node = 1, name = "a", region = "r", address = "127.0.0.1:7400", client_url = "SCHEME://127.0.0.1:2379" }]
 """
 CLIENT_TLS = """
@@ -60,13 +60,13 @@ key_file = "certificates/node.key"
 trusted_ca_file = "certificates/ca.pem"
 """
 OPERATORS = """
-[operators]
+[admin]
 token_file = "certificates/operators.token"
 """
 # With those that the unit sets, these are all settings that name a file or a directory; a test in node/settings/src/keys.rs checks that.
 EVERY_PATH = """
 SYNOD_JOIN=/etc/synod/certificates/joining
-SYNOD_OPERATORS_TOKEN_FILE=/etc/synod/certificates/operators.token
+SYNOD_ADMIN_TOKEN_FILE=/etc/synod/certificates/operators.token
 SYNOD_AUDIT_FILE=/var/lib/synod/audit.jsonl
 SYNOD_CLIENT_TLS_CERT_FILE=/etc/synod/certificates/clients/server.pem
 SYNOD_CLIENT_TLS_KEY_FILE=/etc/synod/certificates/clients/server.key
@@ -78,8 +78,8 @@ SYNOD_HTTP_TLS_KEY_FILE=/etc/synod/certificates/node.key
 SYNOD_HTTP_TLS_TRUSTED_CA_FILE=/etc/synod/certificates/ca.pem
 SYNOD_HTTP_TLS_CLIENT_CRL_FILE=/etc/synod/certificates/revoked.crl
 """
-COMMIT_0_5_0 = "63a90444"
-RELEASED_UNIT = "under the unit of 0.5.0"
+RELEASED_PATHS = EVERY_PATH.replace("SYNOD_ADMIN_TOKEN_FILE", "SYNOD_OPERATORS_TOKEN_FILE")
+RELEASED_UNIT = "under the unit of the last release"
 # Settings, and additional variables for node.env.
 CASES = {
     "as installed": ("", ""),
@@ -88,13 +88,10 @@ CASES = {
     "http_tls": (HTTP_TLS, ""),
     "operators, at another port": (OPERATORS, ""),
     "everything, switched on before a restart": ("", ""),
-    "under the filter of 0.1.0": ("", ""),
     "everything, from the environment": (CLIENT_TLS + HTTP_TLS, EVERY_PATH),
     "with replaced files": (CLIENT_TLS + HTTP_TLS, EVERY_PATH),
-    RELEASED_UNIT: (CLIENT_TLS + HTTP_TLS, EVERY_PATH),
+    RELEASED_UNIT: (CLIENT_TLS + HTTP_TLS, RELEASED_PATHS),
 }
-# A case, and the lines that its unit lacks: a unit of an earlier release stays when only the binary is replaced.
-EARLIER = {"under the filter of 0.1.0": ("SystemCallFilter=setpriority", "SystemCallErrorNumber=")}
 # A case, the lines that are removed from the unit, and the expected fault.
 MUTANTS = {
     "without copies": ("client_tls", ("BindReadOnlyPaths=", "Environment=SYNOD_CREDENTIALS"), "Permission denied"),
@@ -140,7 +137,7 @@ def upgrade_fault(root: Path, packages: Path, folder: Path) -> str:
 
 def furnish(root: Path, packages: Path, certificates: Path, case: str) -> None:
     """Prepares a machine for its node, as the manual describes."""
-    mutated, without, _ = MUTANTS.get(case, (case, EARLIER.get(case, ()), ""))
+    mutated, without, _ = MUTANTS.get(case, (case, (), ""))
     more, environment = CASES[mutated]
     install(root, packages, archive=case != "as installed")
     assert closes_client_port(root), "a new installation leaves the client port open"
@@ -167,7 +164,7 @@ def switch_on() -> None:
     token.chmod(0o600)
     with Path("/etc/synod/synod.toml").open("a") as settings:
         settings.write(CLIENT_TLS + HTTP_TLS)
-    Path("/etc/synod/node.env").write_text(f"SYNOD_OPERATORS_TOKEN_FILE={token}\n")
+    Path("/etc/synod/node.env").write_text(f"SYNOD_ADMIN_TOKEN_FILE={token}\n")
 
 
 def replace_files(log: Path) -> str:
@@ -264,7 +261,7 @@ def play(packages: Path, certificates: Path, case: str, folder: Path) -> str:
         return said
     if case == RELEASED_UNIT:
         # After an upgrade, the new unit must drain the node that the old one has started.
-        Path("/etc/synod/node.env").write_text(EVERY_PATH)
+        Path("/etc/synod/node.env").write_text(RELEASED_PATHS)
         unit = Path("/usr/lib/systemd/system/synod.service").read_text()
         Path("/etc/systemd/system/synod.service").write_text(unit.replace("--linger=5s", "--linger=0s"))
         machines.run("/usr/bin/systemctl", "restart", "synod")
@@ -329,9 +326,9 @@ def main() -> int:
     if not shutil.which("dpkg-deb"):
         print("LEFT OUT: the upgrade of a package, because dpkg-deb is not in the path")
     try:
-        released_deploy(folder, COMMIT_0_5_0)
+        released_deploy(folder)
     except subprocess.CalledProcessError:
-        print("LEFT OUT: the unit of 0.5.0, because this clone does not have its commit")
+        print("LEFT OUT: the unit of the last release, because this clone does not have its commit")
         del CASES[RELEASED_UNIT]
     try:
         running = {}

@@ -1,4 +1,4 @@
-# The current name of each renamed setting, and its name in 0.2.0. The chart accepts both and renders the old one, which every image understands.
+# The current and the old name of each renamed setting. The chart accepts both, and renders the current one.
 admin.token_file: operators.token_file
 certificates.ca_file: certificates.authority
 certificates.cert_file: certificates.certificate

@@ -5,10 +5,11 @@
 #   oneOf      the valid words
 #   pattern    a regular expression for the whole value, with an example
 admin.client_port_operations: &boolean {oneOf: ["true", "false"]}
+admin.token_file: &path {pattern: .+, example: /etc/synod/file}
 advertise.client_url: {pattern: '(https?://\S+)?', example: "https://db.example.com:2379"}
 advertise.kubernetes_node: &name {pattern: '[-\w.]*', example: eu-west-1a}
 advertise.zone: *name
-audit.file: &path {pattern: .+, example: /etc/synod/file}
+audit.file: *path
 backup.endpoint: {pattern: '(https?://[^/@?#\s][^@?#\s]*)?', example: "https://minio.example.com:9000"}
 backup.interval: {unit: duration, min: 100ms, max: 10m}
 backup.keep: &positive {unit: duration, min: 1ns}
@@ -31,7 +32,7 @@ compaction.interval: {unit: duration, min: 1s}
 compaction.keep: &text {pattern: .*}
 compaction.mode: {oneOf: ["off", revisions, age]}
 credentials: *path
-hand_back: *duration
+failback_delay: *duration
 http_tls.cert_file: *path
 http_tls.client_cert_auth: *boolean
 http_tls.client_crl_file: *path
@@ -44,6 +45,7 @@ limits.cache_bytes: &size {unit: size, min: "1", max: 1024GiB}
 limits.eager_slots: &count {unit: integer, min: "1", max: "4294967295"}
 limits.keep_bytes: *size
 limits.keep_slots: {unit: integer, min: "0", max: "4294967295"}
+limits.keyspace_scheduling: {oneOf: [fair, "off"]}
 limits.max_batch_bytes: *size
 limits.max_inflight_bytes: *size
 limits.max_log_bytes: *size
@@ -55,7 +57,6 @@ limits.max_txn_ops: *count
 limits.max_waiting_requests: *count
 limits.memory_budget: {unit: size, min: 128MiB, max: 1024GiB, or: '([1-9]|[1-7]\d|80) *%', example: 1% to 80%}
 limits.ready_lag: {unit: integer, min: "0", max: "4294967295"}
-limits.shares: {oneOf: [fair, "off"]}
 listen.cors: {pattern: '(\s*(\*|[^,]+://[^/?#@ *,]+/?)?\s*(,|$))*', example: "https://app.example.org"}
 listen.domain: {pattern: '\.*([-a-zA-Z0-9]+(\.|$))*', example: synod.example}
 listen.keyspaces:
@@ -67,16 +68,15 @@ log.level:
   pattern: '(\s*(([^,]+=)?(?i:error|warn|info|debug|trace|off|[0-5])|[^,]+[=\]]|synod|node(_\w+)?|[-\w:]+::\w+)?\s*(,|$))*'
   example: info or warn,synod::transport=debug
 log.slow_request: *duration
-operators.token_file: *path
 peers.congestion_control: {oneOf: [rate, cubic]}
 peers.detours: {oneOf: ["on", "off", anywhere]}
 peers.host_probes: *boolean
 reads.clock_drift_ppm: {unit: integer, min: "0", max: "200000"}
-reads.farthest: *positive
 reads.lease: *duration
+reads.max_round_trip: *positive
 reluctance: {unit: integer, min: "0", max: "1000"}
 scrub.bytes_per_second: &optionalSize {unit: size, min: "1", max: 1024GiB, or: "0", example: "0"}
-scrub.rest: *positive
+scrub.pause: *positive
 self_join.address: *text
 self_join.client_url: *text
 self_join.role: {oneOf: [none, learner, voter]}
@@ -85,10 +85,10 @@ self_join.zone: *text
 storage.quota_bytes: *optionalSize
 storage.reserve_bytes: *size
 sync_delay: *duration
+timing.auth_token_ttl: {unit: duration, min: 1s}
 timing.batch_interval: *duration
 timing.election_timeout: *positive
 timing.heartbeat_interval: *positive
 timing.request_timeout: *positive
 timing.slow_node_threshold: *duration
-timing.token_life: {unit: duration, min: 1s}
-timing.watch_progress: *positive
+timing.watch_progress_interval: *positive

@@ -61,25 +61,39 @@ is no longer new. .token puts the token into the pod template itself.
   {{- $given := $values.adminToken | default dict }}
   {{- $existing := lookup "v1" "Secret" $config.namespace "synod-operators" }}
   {{- $isOwn := or $given.existingSecret (and $existing (not (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $existing))) }}
-  {{- $hasOwnFile := or (hasKey $config.settings "operators.token_file") (regexMatch "SYNOD_\\w+_TOKEN_FILE" (toJson $values.patches))
-      (regexMatch "token_file *=|SYNOD_ADMIN_TOKEN_FILE" $values.manifests) }}
+  {{- $manifests := dict }}
+  {{- include "synod.parse" (list $manifests $values.manifests) }}
+  {{- $manifestFile := get (include "synod.findSettings" (list (first .) $manifests) | fromJson) "admin.token_file" }}
+  {{- $defaultFile := "/etc/synod/default-token/token" }}
+  {{- $requiredFile := "/etc/synod/operators/token" }}
+  {{- $hasOwnFile := or (hasKey $config.settings "admin.token_file")
+      (regexMatch "SYNOD_\\w+_TOKEN_FILE" (toJson $values.patches))
+      (not (has $manifestFile (list "" $defaultFile $requiredFile))) }}
+  {{- /* An existing ConfigMap keeps its name of the variable, because pods of the previous template may read it. */}}
+  {{- $variable := ternary "SYNOD_OPERATORS_TOKEN_FILE" "SYNOD_ADMIN_TOKEN_FILE"
+      (hasKey ($config.security | default dict) "SYNOD_OPERATORS_TOKEN_FILE") }}
   {{- $isOff := and (kindIs "bool" $given.enabled) (not $given.enabled) }}
   {{- if and $isOwn $given.value }}{{ fail "adminToken.value: the Secret synod-operators is your own, so put the token there" }}{{ end }}
   {{- if $isOff }}
     {{- if $config.token }}{{ fail "adminToken.enabled: the operator, restores, drills and backups of all keyspaces need the token" }}{{ end }}
-    {{- with $config.security }}{{ $_ := unset . "SYNOD_OPERATORS_TOKEN_FILE" }}{{ end }}
+    {{- with $config.security }}{{ $_ := unset . $variable }}{{ end }}
   {{- else }}
-    {{- if and $config.isNew (not $hasOwnFile) }}{{ $_ := set $config.security "SYNOD_OPERATORS_TOKEN_FILE" "/etc/synod/default-token/token" }}{{ end }}
+    {{- if and $config.isNew (not $hasOwnFile) }}{{ $_ := set $config.security $variable $defaultFile }}{{ end }}
     {{- $mayLackEnvFrom := or $values.manifests (contains "envFrom" (toJson $values.patches)) }}
     {{- /* adminToken.value is in the same file as certificateFiles, and an upgrade without that file must restart no pod. */}}
     {{- $staysMounted := and $config.certificates.fromValues
-        (lookup "apps/v1" "StatefulSet" $config.namespace "synod" | dig "spec" dict | toJson | contains "/etc/synod/operators/token") }}
-    {{- if or $given.enabled $given.value $given.existingSecret $staysMounted (and $mayLackEnvFrom ($config.security).SYNOD_OPERATORS_TOKEN_FILE) }}
+        (lookup "apps/v1" "StatefulSet" $config.namespace "synod" | dig "spec" dict | toJson | contains "/etc/synod/operators") }}
+    {{- $needsVariable := and $mayLackEnvFrom (get ($config.security | default dict) $variable) }}
+    {{- if or $given.enabled $given.value $given.existingSecret $staysMounted $needsVariable }}
       {{- $_ := set $config "token" true }}
     {{- end }}
   {{- end }}
-  {{- $_ := set $config "optionalToken" (not (or $isOff $hasOwnFile $values.manifests $config.podRelease $config.omitSecurityVariable)) }}
-  {{- if and (or $config.token ($config.security).SYNOD_OPERATORS_TOKEN_FILE) (not $isOwn) }}
+  {{- $_ := set $config "optionalToken" (not (or $isOff $hasOwnFile $values.manifests)) }}
+  {{- /* The ConfigMap may set the default path under the variable's other name, and the two must be equal. */}}
+  {{- $usesDefaultFile := or $config.optionalToken
+      (and (contains (dir $defaultFile) $values.manifests) (ne $manifestFile $requiredFile)) }}
+  {{- $_ := set $config "tokenFile" (ternary $defaultFile $requiredFile $usesDefaultFile) }}
+  {{- if and (or $config.token (get ($config.security | default dict) $variable)) (not $isOwn) }}
     {{- $token := randAlphaNum 32 }}
     {{- $_ := set $config "spansClusters" (ne $config.initialNodes (len $config.members)) }}
     {{- /* The CA's key is the only secret that regions share. */}}
@@ -89,7 +103,7 @@ is no longer new. .token puts the token into the pod template itself.
     {{- if and $config.spansClusters (not (or $existing $given.value)) }}
       {{- /* Deriving the token again would bring back one that was deleted. */}}
       {{- $wasDeleted := list (lookup "apps/v1" "StatefulSet" $config.namespace "synod").spec (lookup "v1" "ConfigMap" $config.namespace "synod-security").data
-          | toJson | contains "SYNOD_OPERATORS_TOKEN_FILE" }}
+          | toJson | regexMatch "SYNOD_(ADMIN|OPERATORS)_TOKEN_FILE" }}
       {{- with and (not $wasDeleted) $config.derivedToken }}
         {{- $token = . }}
       {{- else }}
@@ -114,13 +128,6 @@ Arguments: root context, configuration, the existing Secret.
   {{- $data := $existing.data | default $config.tokenData | deepCopy }}
   {{- with ($root.Values.adminToken).value }}
     {{- $used := get $data "used-values" | b64dec }}
-    {{- /* An older chart has kept no hashes, so the value may be the token that somebody else has replaced. */}}
-    {{- $isFromOlderChart := not (or $used (dig "metadata" "annotations" "helm.sh/hook" "" $existing | contains "pre-install")) }}
-    {{- if and $isFromOlderChart (ne (get $data "token" | b64dec | trim) (trim .)) }}
-      {{- with include "synod.tokenEditor" $existing }}
-        {{- fail (printf "adminToken.value: %s has replaced the token in the Secret synod-operators; upgrade once with the current token as the value" .) }}
-      {{- end }}
-    {{- end }}
     {{- if not (contains (trim . | sha256sum) $used) }}
       {{- $_ := set (set $data "token" (b64enc .)) "used-values" (print $used (trim . | sha256sum) "\n" | b64enc) }}
     {{- end }}
@@ -131,7 +138,7 @@ Arguments: root context, configuration, the existing Secret.
   {{- end }}
   {{- $_ := set $config "tokenData" $data }}
   {{- if and $existing (not (dig "metadata" "annotations" "helm.sh/hook" "" $existing)) (semverCompare "<4.2.0-0" $root.Capabilities.HelmVersion.Version) }}
-    {{- /* Up to 0.4.0 the Secret was part of the release. Older Helm fails to roll back an upgrade that takes an object out and keeps it. */}}
+    {{- /* The Secret is part of the release, and this Helm cannot roll back an upgrade that takes it out. */}}
     {{- $_ := set $config "isTokenInRelease" true }}
   {{- else if and (deepEqual $data $existing.data) (not (hasKey ($root.Values.patches | default dict) "Secret/synod-operators")) }}
     {{- $_ := unset $config "tokenData" }}
@@ -170,7 +177,7 @@ Arguments: configuration, the Secret's new data, the existing Secret.
   {{- else if $wasDerived }}
     {{- $_ := set $config "tokenOrigin" "earlier-key" }}
   {{- else if and $config.spansClusters (regexMatch "^[0-9a-f]{64}$" $token) }}
-    {{- /* Up to 0.5.0 the chart kept no hash. It generates no other token of this form. */}}
+    {{- /* The Secret may lack the hash of a derived token. The chart generates no other token of this form. */}}
     {{- $isChosen := or (contains (sha256sum $token) (get $data "used-values" | b64dec)) (include "synod.tokenEditor" (last .)) }}
     {{- if not $isChosen }}{{ $_ := set $config "tokenOrigin" "earlier-key" }}{{ end }}
   {{- end }}

@@ -3,13 +3,7 @@ Computes .config once: the defaults of the topology (or of `manifests`), overrid
 */ -}}
 {{- define "synod.configure" }}
   {{- if not .config }}
-    {{- range $new, $old := dict "bootstrapUntil" "founding" "addedNodes" "joined" "legacyRollingUpdate" "turn" }}
-      {{- if kindIs "invalid" (index $.Values $new) }}{{ $_ := set $.Values $new (index $.Values $old) }}{{ end }}
-    {{- end }}
-    {{- /* --reuse-values keeps an expired deadline under one name, which must not hide a new deadline under the other. */}}
-    {{- if and .Values.bootstrapUntil (gt (.Values.founding | default "") .Values.bootstrapUntil) }}
-      {{- $_ := set .Values "bootstrapUntil" .Values.founding }}
-    {{- end }}
+    {{- include "synod.renameValues" .Values }}
     {{- $config := include "synod.defaults" . | fromYaml }}
     {{- include (ternary "synod.config.layout" "synod.config.manifests" (empty .Values.manifests)) (list . $config) }}
     {{- $_ := set . "defaults" (deepCopy $config) }}
@@ -38,8 +32,6 @@ memory: 2Gi
 spread: zones
 terminationGracePeriodSeconds: 3600
 settings: {}
-# The release whose pod template is rendered, for an adoption without restarts. Empty means the current one.
-podRelease: ""
 storage: {size: 50Gi, preset: "", class: "", accessMode: ReadWriteOncePod}
 certificates: {source: secret}
 backup: {schedule: 23 */6 * * *, keep: 28, size: 100Gi, class: "", accessMode: ReadWriteOncePod}
@@ -85,7 +77,6 @@ monitoring: {labels: {}, namespace: monitoring, runbookUrl: dashboards/runbooks}
   {{- range $values.imagePullSecrets }}
     {{- $_ := set $config "imagePullSecrets" (append ($config.imagePullSecrets | default list) (dict "name" .) | uniq) }}
   {{- end }}
-  {{- if kindIs "bool" $values.legacyRollingUpdate }}{{ $_ := set (set $config "podRelease" "0.1.0") "legacyRollingUpdate" $values.legacyRollingUpdate }}{{ end }}
 
   {{- $_ := set $config "initialNodes" (len $config.nodes) }}
   {{- range $node := $values.addedNodes }}
@@ -109,12 +100,7 @@ monitoring: {labels: {}, namespace: monitoring, runbookUrl: dashboards/runbooks}
       {{- $_ := set $settings $name $value }}
     {{- end }}
   {{- end }}
-  {{- range $new, $old := $root.Files.Get "files/renamed-settings.yaml" | fromYaml }}
-    {{- if and (hasKey $settings $new) (hasKey $settings $old) (ne (toString (get $settings $new)) (toString (get $settings $old))) }}
-      {{- fail (printf "settings: %s is the old name of %s, which has a different value; remove one of them" $old $new) }}
-    {{- end }}
-    {{- if hasKey $settings $new }}{{ $_ := set $settings $old (get $settings $new) }}{{ $_ := unset $settings $new }}{{ end }}
-  {{- end }}
+  {{- include "synod.renameSettings" (list $root $settings) }}
   {{- $ports := dict "listen.peers" "7400" "listen.clients" "2379" "listen.http" "7480" }}
   {{- if $root.Values.ipv6 }}
     {{- $_ := set $config "ipv6" true }}
@@ -343,7 +329,7 @@ in Argo CD, but a namespace without disks can, and so can a bootstrap deadline i
   {{- $existing := lookup "v1" "ConfigMap" $config.namespace "synod-security" }}
   {{- $running := lookup "apps/v1" "StatefulSet" $config.namespace "synod" }}
   {{- $bootstraps := and $config.bootstrapUntil ((toDate "2006-01-02T15:04:05Z07:00" $config.bootstrapUntil).After now) }}
-  {{- /* An added region has no deadline, but no older chart could install a fourth one. */}}
+  {{- /* An added region has no deadline. No cluster with a fourth region predates this default. */}}
   {{- $isAdded := or $config.addedPod (ge (int $config.reluctance) 3) }}
   {{- $hasNoDisks := $config.seesCluster }}
   {{- range $index, $_ := $config.nodes }}
@@ -357,9 +343,6 @@ in Argo CD, but a namespace without disks can, and so can a bootstrap deadline i
   {{- else if or (and (not $running) (or $bootstraps $isAdded $hasNoDisks)) (and $isWaiting $bootstraps) }}
     {{- $_ := set $config "security" (dict "client_port_operations" "false") }}
     {{- $_ := set $config "isNew" true }}
-  {{- else if $running }}
-    {{- /* Adding the variable would only restart the pods. */}}
-    {{- $_ := set $config "omitSecurityVariable" (not $readsConfigMap) }}
   {{- end }}
   {{- $_ := set $config "closesClientPort" (or $config.isNew (eq (dig "data" "client_port_operations" "" $existing) "false")) }}
 {{- end }}
@@ -385,7 +368,7 @@ releases alone. A region of several may be joining a cluster that keeps all hist
   {{- end }}
 {{- end }}
 
-{{- /* Keeps the image and replica count that the operator has set, and the pod template of 0.2.0 during an adoption. */ -}}
+{{- /* Keeps the image and replica count that the operator has set, and detects an adoption. */ -}}
 {{- define "synod.config.running" }}
   {{- $root := first . }}
   {{- $config := last . }}
@@ -394,9 +377,6 @@ releases alone. A region of several may be joining a cluster that keeps all hist
     {{- range .spec.template.spec.containers }}
       {{- if eq .name "synod" }}
         {{- if $config.operator }}{{ $_ := set (set $config "image" .image) "replicas" $running.spec.replicas }}{{ end }}
-        {{- if and $config.adopting (not (.livenessProbe).terminationGracePeriodSeconds) }}
-          {{- $_ := set $config "podRelease" ($config.podRelease | default "0.2.0") }}
-        {{- end }}
       {{- end }}
     {{- end }}
   {{- end }}
@@ -414,7 +394,7 @@ Not every installer may create a ClusterRole, so `node` is the default only for 
     {{- $zones = ternary "pod" "none" (contains "SYNOD_ADVERTISE_ZONE" (toJson .spec)) }}
     {{- if contains "SYNOD_ADVERTISE_KUBERNETES_NODE" (toJson .spec) }}{{ $zones = "node" }}{{ end }}
   {{- end }}
-  {{- if or $config.podRelease $root.Values.manifests }}{{ $zones = "none" }}{{ end }}
+  {{- if $root.Values.manifests }}{{ $zones = "none" }}{{ end }}
   {{- $_ := set $config "zones" ($root.Values.zones | default $zones) }}
   {{- if and $config.needsZones (eq $config.zones "none") }}{{ fail "zones: survive=zone needs the nodes' zones; set zones=node or pod" }}{{ end }}
 {{- end }}

@@ -105,6 +105,9 @@ securityContext:
   {{- toJson $found }}
 {{- end }}
 
+{{- /* The environment variable of a setting. */ -}}
+{{- define "synod.variable" }}SYNOD_{{ replace "." "_" . | upper }}{{ end }}
+
 {{- /* The settings in the file and the environment, as JSON. Arguments: root context, dictionary of objects or of patches. */ -}}
 {{- define "synod.findSettings" }}
   {{- $file := dig "ConfigMap/synod-settings" "data" "synod.toml" "" (last .) | fromToml }}
@@ -113,14 +116,17 @@ securityContext:
     {{- $_ := set $environment .name (ternary (toString .value) (printf "$(%s)" .name) (hasKey . "value")) }}
   {{- end }}
   {{- $found := dict }}
+  {{- $oldNames := (first .).Files.Get "files/renamed-settings.yaml" | fromYaml }}
   {{- range $key, $_ := (first .).Files.Get "files/setting-types.yaml" | fromYaml }}
-    {{- $variable := print "SYNOD_" (replace "." "_" $key | upper) }}
-    {{- $value := $file }}
-    {{- range splitList "." $key }}{{ $value = get ($value | default dict) . }}{{ end }}
-    {{- if hasKey $environment $variable }}
-      {{- $_ := set $found $key (get $environment $variable) }}
-    {{- else if join "," $value }}
-      {{- $_ := set $found $key (join "," $value) }}
+    {{- $names := list $key (get $oldNames $key) | compact }}
+    {{- range $names }}
+      {{- $value := $file }}
+      {{- range splitList "." . }}{{ $value = get ($value | default dict) . }}{{ end }}
+      {{- with join "," $value }}{{ $_ := set $found $key . }}{{ end }}
+    {{- end }}
+    {{- range $names }}
+      {{- $variable := include "synod.variable" . }}
+      {{- if hasKey $environment $variable }}{{ $_ := set $found $key (get $environment $variable) }}{{ end }}
     {{- end }}
   {{- end }}
   {{- toJson $found }}

@@ -216,7 +216,7 @@ Arguments: root context, configuration.
       {{- fail (printf "quorumSystem: the value applies only to the bootstrap, where it was %q. Keep that, and use `synod quorum apply`" $system) }}
     {{- end }}
   {{- end }}
-  {{- /* Up to 0.3.0, nested-3x3 had this system. Nodes warn about a settings file that differs from their first one. */}}
+  {{- /* A nested-3x3 keeps this system: nodes warn about a settings file that differs from their first one. */}}
   {{- if and (eq (len $config.members) 9) (not $config.quorumSystem) }}
     {{- with regexFind "(?m)^system = \"zones 2x2/2x2\"" $text }}{{ $_ := set $config "system" . }}{{ end }}
   {{- end }}

@@ -29,7 +29,12 @@
 {{- define "synod.applyPatches" }}
   {{- $root := first . }}
   {{- range $name, $object := last . }}
-    {{- with get $root.Values.patches (include "synod.patchKey" (list $root $name)) }}{{ include "synod.merge" (list $object .) }}{{ end }}
+    {{- with $patch := get $root.Values.patches (include "synod.patchKey" (list $root $name)) }}
+      {{- if eq $name "StatefulSet/synod" }}
+        {{- $patch = include "synod.renameVariables" (list $root (toJson .)) | fromJson }}
+      {{- end }}
+      {{- include "synod.merge" (list $object $patch) }}
+    {{- end }}
   {{- end }}
 {{- end }}
 

@@ -59,12 +59,10 @@
   {{- with get (dict "revisions" "limits.max_queued" "age" "reads.lease") (get $settings "compaction.mode") }}
     {{- $_ := set $types "compaction.keep" (get $types .) }}
   {{- end }}
-  {{- $names := dict }}
-  {{- range $new, $old := $root.Files.Get "files/renamed-settings.yaml" | fromYaml }}{{ $_ := set $names $old $new }}{{ end }}
   {{- $errors := list }}
   {{- range $key, $value := $settings }}
     {{- with include "synod.expectedValue" (list (get $types $key) $value) }}
-      {{- $errors = append $errors (printf "%s is %q, but must be %s" (get $names $key | default $key) $value .) }}
+      {{- $errors = append $errors (printf "%s is %q, but must be %s" $key $value .) }}
     {{- end }}
   {{- end }}
   {{- with $errors }}{{ fail (print "settings: " (join "; " .)) }}{{ end }}

@@ -58,7 +58,7 @@ spec:
               args:
                 - snapshot
                 - save
-                - --into=/backups
+                - --out=/backups
                 - --keep={{ int .backup.keep }}
                 {{- if $.tls }}
                 - --cacert=/etc/synod/tls/ca.crt
@@ -73,7 +73,7 @@ spec:
                 {{- end }}
                 - --token-file=/etc/synod/operators/token
                 {{- range until (max 3 .initialNodes | int) }}
-                - --endpoint=synod-{{ . }}.synod-peers.{{ $.namespace }}.svc:7480
+                - --endpoints=synod-{{ . }}.synod-peers.{{ $.namespace }}.svc:7480
                 {{- end }}
               env: []
                 {{- else }}

@@ -69,7 +69,9 @@
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace "synod" }}
   {{- if $.config.adopting }}
     {{- with include "synod.difference" (list "spec" .spec $wanted) }}
-      {{- fail (printf "adoption must not change the running StatefulSet: %s. Give values that match it (for pods of 0.1.0: legacyRollingUpdate=true or false), and upgrade afterwards" .) }}
+      {{- $advice := "Give values that match it, or the applied manifests in `manifests`, and upgrade afterwards" }}
+      {{- $limit := "Pods of a release before 0.7.0 are not supported: upgrade them to 0.7.0 first" }}
+      {{- fail (printf "adoption must not change the running StatefulSet: %s. %s. %s" . $advice $limit) }}
     {{- end }}
   {{- end }}
   {{- with include "synod.difference" (list "" (first .spec.volumeClaimTemplates).spec (first $wanted.volumeClaimTemplates).spec) }}

@@ -35,8 +35,8 @@ data:
     http = "0.0.0.0:7480"
 
     [certificates]
-    authority = "/etc/synod/certificates/ca.pem"
-    # `certificate` and `key` are each pod's own: the environment names them.
+    ca_file = "/etc/synod/certificates/ca.pem"
+    # `cert_file` and `key_file` are each pod's own: the environment names them.
 
     [canary]
     interval = "1s"

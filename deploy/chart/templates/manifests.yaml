@@ -71,7 +71,7 @@ twice, without and with the other values, and the difference is applied to these
   {{- end }}
 {{- end }}
 
-{{- /* Identifies a rule by its ports, if it has any. Manifests from before 0.7.0 lack the port of the host probes. */ -}}
+{{- /* Identifies a rule by its ports, if it has any. A user's rule may lack the port of the host probes. */ -}}
 {{- define "synod.rulePorts" }}
   {{- with .ports }}{{ without . (dict "port" 7400.0 "protocol" "TCP") | toJson }}{{ end }}
 {{- end }}
@@ -122,8 +122,10 @@ twice, without and with the other values, and the difference is applied to these
   {{- $before := dict }}
   {{- $after := dict }}
   {{- include "synod.parse" (list $objects ($root.Values.manifests | replace (printf ".%s.svc" $config.origin) (printf ".%s.svc" $config.namespace))) }}
-  {{- include "synod.parse" (list $before (include "synod.all" $root.defaults)) }}
-  {{- include "synod.parse" (list $after (include "synod.all" $config)) }}
+  {{- range list (list $before $root.defaults) (list $after $config) }}
+    {{- $text := include "synod.useManifestNames" (list $root (include "synod.all" (last .))) }}
+    {{- include "synod.parse" (list (first .) $text) }}
+  {{- end }}
   {{- if $root.Values.storage.preset }}{{ $_ := unset $objects "StorageClass/synod" }}{{ $_ := unset $before "StorageClass/synod" }}{{ end }}
   {{- range $name, $_ := $before }}{{ if not (hasKey $after $name) }}{{ $_ := unset $objects $name }}{{ end }}{{ end }}
   {{- range $name, $new := $after }}

@@ -8,7 +8,7 @@ metadata:
   labels:
     {{- include "synod.labels" . | nindent 4 }}
 spec:
-  maxUnavailable: {{ if and (eq .podRelease "0.1.0") (not .legacyRollingUpdate) }}0{{ else }}1{{ end }}
+  maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:

@@ -38,7 +38,7 @@ spec:
             - --cacert=/etc/synod/tls/ca.crt
             {{- end }}
             {{- range until (max 3 $.initialNodes | int) }}
-            - --endpoint=synod-{{ . }}.synod-peers{{ if $.tls }}.{{ $.namespace }}.svc{{ end }}:7480
+            - --endpoints=synod-{{ . }}.synod-peers{{ if $.tls }}.{{ $.namespace }}.svc{{ end }}:7480
             {{- end }}
             {{- if $.restoreIdentitySecret }}
             - --identity=/etc/synod/identity/identity

@@ -1,11 +1,10 @@
 {{- define "synod.statefulset" }}
 {{- /* deploy/base/statefulset.yaml and the components give the reasons for these fields. */}}
-{{- $requestsPermit := ne .podRelease "0.1.0" }}
 {{- $gracePeriod := int .terminationGracePeriodSeconds }}
 {{- /* After the wait for a maintenance permit, at least 45 s remain to drain and stop. */}}
 {{- $permitWait := min (div (mul $gracePeriod 5) 6) (sub $gracePeriod 45) }}
 {{- $settings := deepCopy .settings }}
-{{- $tokenFile := "/etc/synod/operators/token" }}
+{{- if .token }}{{ $_ := unset $settings "admin.token_file" }}{{ end }}
 {{- $scheme := ternary ", scheme: HTTPS" "" (hasKey $settings "http_tls.cert_file") }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -25,7 +24,7 @@ spec:
     {{- else }}
     type: RollingUpdate
     rollingUpdate:
-      partition: {{ if or $requestsPermit .legacyRollingUpdate }}0{{ else }}100{{ end }}
+      partition: 0
     {{- end }}
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
@@ -42,7 +41,7 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       priorityClassName: synod-critical{{ .classSuffix }}
-      terminationGracePeriodSeconds: {{ ternary $gracePeriod 45 $requestsPermit }}
+      terminationGracePeriodSeconds: {{ $gracePeriod }}
       securityContext:
         {{- include "synod.podSecurityContext" . | nindent 8 }}
       {{- with .imagePullSecrets }}
@@ -111,24 +110,20 @@ spec:
               valueFrom:
                 configMapKeyRef: {name: synod-region, key: reluctance}
               {{- end }}
-            - name: SYNOD_CERTIFICATES_CERTIFICATE
+            - name: SYNOD_CERTIFICATES_CERT_FILE
               value: /etc/synod/certificates/node-$(POD_INDEX).pem
-            - name: SYNOD_CERTIFICATES_KEY
+            - name: SYNOD_CERTIFICATES_KEY_FILE
               value: /etc/synod/certificates/node-$(POD_INDEX).key
             - name: SYNOD_BOOTSTRAP
               valueFrom:
                 configMapKeyRef: {name: synod-founding, key: bootstrap, optional: true}
             - name: SYNOD_JOIN
               value: /etc/synod/join
-            {{- if $requestsPermit }}
             - name: SYNOD_SELF_JOIN_ROLE
               value: {{ dig "self_join.role" "voter" $settings | quote }}
               {{- $_ := unset $settings "self_join.role" }}
-            {{- end }}
-            {{- if not .podRelease }}
             - name: PEERS_SERVICE
               value: synod-peers
-            {{- end }}
             {{- if ne .zones "none" }}
             - name: SYNOD_ADVERTISE_ZONE
               valueFrom:
@@ -144,18 +139,18 @@ spec:
             - name: ETCDCTL_CACERT
               value: /etc/synod/tls/ca.crt
             {{- end }}
-            {{- if not (or .podRelease .omitSecurityVariable (hasKey $settings "admin.client_port_operations")) }}
+            {{- if not (hasKey $settings "admin.client_port_operations") }}
             - name: SYNOD_ADMIN_CLIENT_PORT_OPERATIONS
               valueFrom:
                 configMapKeyRef: {name: synod-security, key: client_port_operations, optional: true}
             {{- end }}
             {{- range $key, $value := $settings }}
-            - name: SYNOD_{{ replace "." "_" $key | upper }}
-              value: {{ if and $.token (eq $key "operators.token_file") }}{{ $tokenFile }}{{ else }}{{ quote $value }}{{ end }}
+            - name: {{ include "synod.variable" $key }}
+              value: {{ quote $value }}
             {{- end }}
-            {{- if and .token (not (hasKey $settings "operators.token_file")) }}
-            - name: SYNOD_OPERATORS_TOKEN_FILE
-              value: {{ $tokenFile }}
+            {{- if .token }}
+            - name: SYNOD_ADMIN_TOKEN_FILE
+              value: {{ .tokenFile }}
             {{- end }}
             {{- if hasKey $settings "backup.url" }}
             - name: TMPDIR
@@ -179,17 +174,13 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 120
-            {{- if not .podRelease }}
             terminationGracePeriodSeconds: 20
-            {{- end }}
           livenessProbe:
             httpGet: {path: /livez, port: http{{ $scheme }}}
             periodSeconds: 10
             timeoutSeconds: 3
             failureThreshold: 6
-            {{- if not .podRelease }}
             terminationGracePeriodSeconds: 20
-            {{- end }}
           readinessProbe:
             httpGet: {path: /readyz, port: http{{ $scheme }}}
             periodSeconds: 5
@@ -203,9 +194,7 @@ spec:
                   - drain
                   - --linger=5s
                   - --timeout=20s
-                  {{- if $requestsPermit }}
-                  - --leave={{ ternary (printf "%dm" (div $permitWait 60)) (printf "%ds" $permitWait) (eq (mod $permitWait 60) 0) }}
-                  {{- end }}
+                  - --wait={{ ternary (printf "%dm" (div $permitWait 60)) (printf "%ds" $permitWait) (eq (mod $permitWait 60) 0) }}
           resources:
             requests:
               cpu: {{ quote .cpu }}

@@ -13,14 +13,14 @@ spec:
               args:
                 - snapshot
                 - save
-                - --into=/backups
+                - --out=/backups
                 - --keep=28
                 - --all-keyspaces
                 - --token-file=/etc/synod/operators/token
                 # The first node that has a quorum is used. A smaller region has only some of these pods.
-                - --endpoint=synod-0.synod-peers.synod.svc:7480
-                - --endpoint=synod-1.synod-peers.synod.svc:7480
-                - --endpoint=synod-2.synod-peers.synod.svc:7480
+                - --endpoints=synod-0.synod-peers.synod.svc:7480
+                - --endpoints=synod-1.synod-peers.synod.svc:7480
+                - --endpoints=synod-2.synod-peers.synod.svc:7480
               env:
                 - name: ETCDCTL_USER
                   $patch: delete

@@ -49,7 +49,7 @@ spec:
               args:
                 - snapshot
                 - save
-                - --into=/backups
+                - --out=/backups
                 - --keep=28
                 - --endpoints=synod.synod.svc:2379
               env:

@@ -63,8 +63,8 @@ data:
     http = "0.0.0.0:7480"
 
     [certificates]
-    authority = "/etc/synod/certificates/ca.pem"
-    # `certificate` and `key` are each pod's own: the environment names them.
+    ca_file = "/etc/synod/certificates/ca.pem"
+    # `cert_file` and `key_file` are each pod's own: the environment names them.
 
     [canary]
     interval = "1s"
@@ -254,9 +254,9 @@ spec:
             configMapKeyRef:
               key: reluctance
               name: synod-region
-        - name: SYNOD_CERTIFICATES_CERTIFICATE
+        - name: SYNOD_CERTIFICATES_CERT_FILE
           value: /etc/synod/certificates/node-$(POD_INDEX).pem
-        - name: SYNOD_CERTIFICATES_KEY
+        - name: SYNOD_CERTIFICATES_KEY_FILE
           value: /etc/synod/certificates/node-$(POD_INDEX).key
         - name: SYNOD_BOOTSTRAP
           valueFrom:
@@ -294,7 +294,7 @@ spec:
               - drain
               - --linger=5s
               - --timeout=20s
-              - --leave=50m
+              - --wait=50m
         livenessProbe:
           failureThreshold: 6
           httpGet:
@@ -503,7 +503,7 @@ spec:
           - args:
             - snapshot
             - save
-            - --into=/backups
+            - --out=/backups
             - --keep=28
             - --endpoints=synod.synod.svc:2379
             env:
@@ -1349,8 +1349,7 @@ spec:
         runbook_url: dashboards/runbooks/SynodCertificateExpiring.md
         summary: A certificate ({{ $labels.cert }}) of {{ $labels.node }} is due for
           renewal. `synod status` shows when it expires.
-      expr: synod_tls_certificate_expiry_level >= 1 or (synod_tls_certificate_expiry_timestamp_seconds
-        - time() < 21 * 86400 unless synod_tls_certificate_expiry_level)
+      expr: synod_tls_certificate_expiry_level >= 1
       for: 5m
       labels:
         severity: warning
@@ -1360,8 +1359,7 @@ spec:
         summary: A certificate ({{ $labels.cert }}) of {{ $labels.node }} is about
           to expire, or has expired. Without it the node is cut off from peers, clients
           or administrators.
-      expr: synod_tls_certificate_expiry_level{cert!="client"} >= 2 or (synod_tls_certificate_expiry_timestamp_seconds
-        - time() < 3 * 86400 unless synod_tls_certificate_expiry_level)
+      expr: synod_tls_certificate_expiry_level{cert!="client"} >= 2
       for: 2m
       labels:
         severity: critical

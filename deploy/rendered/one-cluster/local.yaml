@@ -46,8 +46,8 @@ data:
     http = "0.0.0.0:7480"
 
     [certificates]
-    authority = "/etc/synod/certificates/ca.pem"
-    # `certificate` and `key` are each pod's own: the environment names them.
+    ca_file = "/etc/synod/certificates/ca.pem"
+    # `cert_file` and `key_file` are each pod's own: the environment names them.
 
     [canary]
     interval = "1s"
@@ -180,9 +180,9 @@ spec:
             configMapKeyRef:
               key: reluctance
               name: synod-region
-        - name: SYNOD_CERTIFICATES_CERTIFICATE
+        - name: SYNOD_CERTIFICATES_CERT_FILE
           value: /etc/synod/certificates/node-$(POD_INDEX).pem
-        - name: SYNOD_CERTIFICATES_KEY
+        - name: SYNOD_CERTIFICATES_KEY_FILE
           value: /etc/synod/certificates/node-$(POD_INDEX).key
         - name: SYNOD_BOOTSTRAP
           valueFrom:
@@ -220,7 +220,7 @@ spec:
               - drain
               - --linger=5s
               - --timeout=20s
-              - --leave=50m
+              - --wait=50m
         livenessProbe:
           failureThreshold: 6
           httpGet:

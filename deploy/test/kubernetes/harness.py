@@ -37,10 +37,10 @@ done
 wait_for = Poller(timeout_seconds=300, interval_seconds=1)
 
 
-def install_with_deadline(value: str) -> str:
-    """The manual's installation, for a release without `synod bootstrap`. `value` is the name of its deadline."""
+def install_with_deadline() -> str:
+    """The manual's installation, for a release without `synod bootstrap`."""
     commands = manual(CHART_MANUAL, "--create-namespace").replace(f"{BOOTSTRAP}\n", "").replace(IMAGE, OLD_IMAGE)
-    return commands.replace("zones=node", f"{value}=$(date -u -d '+15 min' +%FT%TZ)")
+    return commands.replace("zones=node", "bootstrapUntil=$(date -u -d '+15 min' +%FT%TZ)")
 
 
 class Harness:

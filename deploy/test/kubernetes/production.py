@@ -1,4 +1,4 @@
-"""The steps of scenario.py for a cluster with TLS, tokens and zones, and for an upgrade from the chart of 0.3.0."""
+"""The steps of scenario.py for a cluster with TLS, tokens and zones, and for an upgrade from the last release."""
 
 import json
 import time
@@ -18,7 +18,6 @@ from harness import (
 from rig.repository import manual, released_deploy
 
 SYNOD = "kubectl -n synod exec synod-0 -- /usr/bin/synod"
-COMMIT_0_3_0 = "b010ee19"
 
 
 def wait_for_zones(harness: Harness) -> None:
@@ -126,22 +125,24 @@ def add_node_under_goal(harness: Harness) -> None:
     wait_for("local-3 votes", lambda: harness.members()["local-3"]["voter"])
 
 
-def install_0_3_0(harness: Harness) -> None:
+def install_release(harness: Harness) -> None:
     (harness.directory / "released").mkdir()
-    chart = released_deploy(harness.directory / "released", COMMIT_0_3_0) / "chart"
-    options = f"{chart} --set settings.listen.keyspaces=orders=0.0.0.0:2479"
-    harness.shell(install_with_deadline("bootstrapUntil").replace("deploy/chart", options))
+    chart = released_deploy(harness.directory / "released") / "chart"
+    options = f"{chart} --set settings.listen.keyspaces=orders=0.0.0.0:2479,zones=none,adminToken.enabled=false"
+    harness.shell(install_with_deadline().replace("deploy/chart", options))
     # The revision to roll back to, without the Job for certificates.
     harness.shell(UPGRADE.replace("deploy/chart", str(chart)))
     harness.start_writer()
 
 
 def upgrade_chart(harness: Harness) -> None:
-    """With the same values, and with --reuse-values, which hides the new chart's defaults. Neither restarts a pod."""
-    pods = harness.uids()
-    harness.shell(f"helm -n synod get values synod -o yaml >values.yaml; helm -n synod upgrade synod deploy/chart -f values.yaml; {ROLLOUT}")
+    """With the same values, and with --reuse-values, which hides the new chart's defaults. Both give the same pods."""
+    upgrade = "helm -n synod upgrade synod deploy/chart -f values.yaml"
+    harness.shell(f"helm -n synod get values synod -o yaml >values.yaml; {upgrade}; {ROLLOUT}")
     harness.check_writes(time.time())
-    harness.shell(f"helm -n synod rollback synod 2; {UPGRADE}; {ROLLOUT}")
+    harness.shell(f"helm -n synod rollback synod 2; {ROLLOUT}; {UPGRADE}; {ROLLOUT}")
+    pods = harness.uids()
+    harness.shell(f"{upgrade}; {ROLLOUT}")
     assert harness.uids() == pods
     assert "synod-operators" not in harness.shell("kubectl -n synod get secrets")
 
@@ -165,5 +166,5 @@ def enable_everything(harness: Harness) -> None:
 
 SCENARIOS: dict[str, list[Step]] = {
     "production": [install_with_tls, set_zone_goal, use_keyspace_port, lose_zone, back_up_and_restore, renew_certificates, add_node_under_goal],
-    "upgrade": [install_0_3_0, upgrade_chart, upgrade_image, enable_everything],
+    "upgrade": [install_release, upgrade_chart, upgrade_image, enable_everything],
 }

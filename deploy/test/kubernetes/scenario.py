@@ -55,7 +55,7 @@ def install(harness: Harness) -> None:
 def install_release(harness: Harness) -> None:
     (harness.directory / "released").mkdir()
     chart = released_deploy(harness.directory / "released") / "chart"
-    harness.shell(install_with_deadline("founding").replace("deploy/chart", str(chart)))
+    harness.shell(install_with_deadline().replace("deploy/chart", str(chart)))
     harness.start_writer()
 
 
@@ -63,7 +63,7 @@ def upgrade(harness: Harness) -> None:
     """Also clears the bootstrap deadline, which must not restart a pod."""
     harness.shell(f"{UPGRADE} --set image={IMAGE},backup.schedule=@yearly; {ROLLOUT}")
     pods = harness.uids()
-    harness.shell(f"{UPGRADE} --set founding=; {ROLLOUT}")
+    harness.shell(f"{UPGRADE} --set bootstrapUntil=; {ROLLOUT}")
     assert harness.uids() == pods, "an upgrade that does not concern the pods has restarted one"
 
 
