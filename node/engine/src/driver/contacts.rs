@@ -123,6 +123,7 @@ impl LogPeers {
             self.members = members.clone().collect();
             transport.set_log_members(self.log.0, members.collect());
         }
+
         let mut peers: Vec<PeerAddress> = Vec::new();
         for member in replica.contacts() {
             // The first entry for a node is the newest; an earlier incarnation of the node has the same address.
@@ -134,6 +135,7 @@ impl LogPeers {
                 });
             }
         }
+
         if peers != self.known {
             self.node_peers.set_log_peers(self.log, &peers, transport);
             self.known = peers;
@@ -229,6 +231,7 @@ impl LogPeers {
         } else {
             return Some(Abstention::Unserved);
         };
+
         if incarnation < member.incarnation {
             Some(Abstention::Replaced)
         } else {

@@ -26,6 +26,8 @@ impl Driver {
                     continue;
                 }
             };
+
+            // C14: the sender of a request that is not admitted tries its next peer.
             if !self.publisher.comparison.admit(&envelope, self.alpha()) {
                 continue;
             }

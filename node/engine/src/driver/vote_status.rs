@@ -186,6 +186,7 @@ impl VoteReports {
         // The lock is held while sending, so that reports are sent in order.
         let mut lock = self.0.lock();
         let VoteReportsState { cluster, own, sent, .. } = &mut *lock;
+
         let before = match attendance {
             Some(attendance) => own.0.insert(log, attendance),
             None => own.0.remove(&log),
@@ -193,6 +194,7 @@ impl VoteReports {
         if before != attendance {
             sent.values_mut().flatten().for_each(|last| last.is_outdated = true);
         }
+
         let cluster = cluster.unwrap_or(log);
         let now = Instant::now();
         for (peer, last) in sent {
@@ -221,12 +223,8 @@ impl VoteReports {
 
     /// Returns the disk headroom from a peer's latest report, in bytes.
     pub(super) fn headroom(&self, peer: NodeId) -> Option<u64> {
-        Some(
-            self.peer_status(peer, HEADROOM_ENTRY)??
-                .incarnation
-                .0
-                .saturating_mul(1 << 20),
-        )
+        let entry = self.peer_status(peer, HEADROOM_ENTRY)??;
+        Some(entry.incarnation.0.saturating_mul(1 << 20))
     }
 
     /// Reports to the peers whether this node has the flag.

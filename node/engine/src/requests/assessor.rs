@@ -128,12 +128,15 @@ impl RequestHandle {
         set_options: impl FnOnce(&mut Reconfiguration),
     ) -> Result<AssessedChange, RequestError> {
         let (log, assessor) = self.assessor()?;
+
         self.read_barrier(timeout).await.map_err(|error| match error {
             RequestError::Refused(_) => error,
             // Nothing has been proposed, so the outcome is known.
             _ => RequestError::Refused(RejectionReason::NoLeader),
         })?;
         self.wait_for_predecessor(next, timeout).await;
+
+        // M12: the lock comes first, so that no conflicting change can invalidate the assessment.
         let lock = assessor.lock(log.clone()).await?;
         let mut change = Reconfiguration::new(&log, next.clone());
         set_options(&mut change);
@@ -155,7 +158,7 @@ impl AssessedChange {
         self.assessment.risks_judged_by_client(&self.log)
     }
 
-    /// Decides whether the change may be [proposed](super::ConfirmedLock::reconfigure), with the waivers for `accepted`.
+    /// Decides whether the change may be [proposed](super::ConfirmedLock::reconfigure) with the waivers for `accepted`.
     ///
     /// # Errors
     /// Returns the findings that are not accepted, unless that call checks them all. Clients know its errors.
