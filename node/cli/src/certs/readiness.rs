@@ -83,7 +83,7 @@ mod tests {
             fingerprint: String::new(),
             key_id: (*key).to_owned(),
             issuer_key_id: Some((*key).to_owned()),
-            not_before: None,
+            not_before: 0,
             not_after: 0,
         };
         let loaded = LoadedCertificates {

@@ -9,7 +9,7 @@ use control::assessment::AssessmentReport;
 use quorum::Configuration;
 
 /// Returns the endpoints of the keyspace `default` on the same nodes.
-pub(super) fn default_endpoints(nodes: &Endpoints) -> Endpoints {
+pub(crate) fn default_endpoints(nodes: &Endpoints) -> Endpoints {
     let endpoints = nodes
         .endpoints
         .iter()

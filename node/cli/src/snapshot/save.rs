@@ -163,7 +163,7 @@ impl SaveArgs {
     ) -> Result<SavedBackup> {
         let fetch = |path: &str, origin: fn(Option<StoreId>) -> Origin| {
             try_endpoints(endpoints, destination, recipients, |endpoint, download| {
-                admin::download(
+                admin_http::download(
                     endpoint,
                     path,
                     &self.credentials,
