@@ -6,7 +6,7 @@
 //! thread selected with `set`. Without the feature the result is a constant `false`, and the mutants are compiled out.
 //! [`MUTANTS_ENABLED`](crate::MUTANTS_ENABLED) reports the feature, and the node does not compile if it is enabled.
 //!
-//! `docs/internals/paxos-made-wrong.md` shows the expected violation of each mutant, and the messages that lead to it.
+//! `simulate explain NAME` shows the expected violation of each mutant, and the messages that lead to it.
 
 /// Declares an enum of mutants, each with its name and the rule that it breaks, and the thread-local switch that
 /// enables one. `storage` uses this macro too.
