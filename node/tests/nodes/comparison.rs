@@ -23,22 +23,6 @@ fn diverge(member: &mut Member, subdirectory: &str) {
     member.start(false);
 }
 
-/// Waits until all replicas agree again after a mismatch.
-async fn await_repair(cluster: &Cluster, index: usize) -> NodeStatus {
-    cluster
-        .await_status(index, "a mismatch is found", |status| {
-            status.comparison.mismatch_slot > 0
-        })
-        .await;
-    let is_repaired = |status: &NodeStatus| {
-        let comparison = &status.comparison;
-        comparison.standing == Standing::Consistent && comparison.agreed_slot >= comparison.mismatch_slot
-    };
-    cluster
-        .await_status(index, "the replica is repaired", is_repaired)
-        .await
-}
-
 fn has_evidence(cluster: &Cluster, subdirectory: &str) -> Vec<bool> {
     let path = Path::new(subdirectory).join("state.diverged");
     cluster

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use transport::PeerAddress;
 
 use super::{LocalReplica, list_replicas};
-use crate::calls::{self, Call, CallClient};
+use crate::calls::{self, CallClient};
 use crate::directory::AdminState;
 
 /// A report has about 1 KiB, and up to 8 KiB during a dispute, so this keeps a response below the limit of a call.

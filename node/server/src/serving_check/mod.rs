@@ -18,7 +18,7 @@ use storage::machine::{Keyspace, Keyspaces, PlacementBackup};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
-use crate::calls::{self, Call, ServingQuery};
+use crate::calls::{self, ServingQuery};
 use crate::cluster_logs::ClusterLogs;
 use crate::group::NodeParts;
 pub(crate) use join_gate::JoinGate;
