@@ -21,6 +21,7 @@ mod command_groups;
 #[cfg(test)]
 mod compatibility;
 mod completions;
+mod configuration;
 mod connection_flags;
 mod create_cluster;
 pub mod demo;

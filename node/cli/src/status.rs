@@ -30,9 +30,9 @@ use tabled::builder::Builder;
 use tabled::settings::Style;
 
 use crate::advice::Advice;
+use crate::configuration::region_names;
 use crate::node_names::NodeNames;
 use crate::output::{exit_code, is_json, print_json};
-use crate::quorum::region_names;
 use learners::PromotionHint;
 use node_row::{MemberSummary, NodeRow};
 

@@ -14,9 +14,9 @@ use tabled::builder::Builder;
 use tabled::settings::Style;
 
 use crate::advice::Advice;
+use crate::configuration::describe::{self, format_millis, predictions_json};
+use crate::configuration::survival::SurvivedLosses;
 use crate::output::{is_json, write_json};
-use crate::quorum::describe::{self, format_millis, predictions_json};
-use crate::quorum::survival::SurvivedLosses;
 use crate::risk::{RiskKind, UnacceptedRisksError, describe_keyspaces};
 
 /// The configurations before and after a change.

@@ -18,9 +18,9 @@ use super::comparison::ConfigComparison;
 use super::outcome;
 use super::request::fetch_assessment;
 use super::steps::Reconfiguration;
+use crate::configuration::{grid, region_names};
 use crate::keyspace_client::end_goal;
 use crate::output::{is_json, print_step};
-use crate::quorum::{grid, region_names};
 use crate::risk::RiskKind;
 
 /// The options that all reconfigurations share, including those of `synod member`.

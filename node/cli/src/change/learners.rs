@@ -141,8 +141,8 @@ fn join_names<'m>(members: impl IntoIterator<Item = &'m Member>, separator: &str
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::quorum::target::with_system;
-    use crate::quorum::testing::cluster;
+    use crate::configuration::target::with_system;
+    use crate::configuration::testing::cluster;
 
     fn command(system: &str, keyspace: Option<(&str, bool)>, edit: impl Fn(&mut Vec<Member>)) -> Option<String> {
         let before = cluster("majority", "us eu ap us? eu? ap?");

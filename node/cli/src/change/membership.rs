@@ -294,7 +294,7 @@ mod tests {
     use status::PlacementStatus;
 
     use super::*;
-    use crate::quorum::testing::cluster;
+    use crate::configuration::testing::cluster;
 
     fn led() -> KeyspaceStatus {
         KeyspaceStatus {

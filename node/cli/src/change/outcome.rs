@@ -229,7 +229,7 @@ fn describe_tolerance(tolerance: Tolerance) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::quorum::testing::cluster;
+    use crate::configuration::testing::cluster;
 
     const SIX: &str = "us:a eu:a ap:a us:b eu:b ap:b";
 

@@ -57,7 +57,7 @@ fn tolerated_nodes(configuration: &Configuration) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::quorum::testing::cluster;
+    use crate::configuration::testing::cluster;
 
     fn compared_with_majority(system: &str) -> Vec<String> {
         let places = "us us eu eu ap";

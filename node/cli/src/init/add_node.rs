@@ -13,8 +13,8 @@ use super::node_spec::{Addition, NodeSpec, position_on_machine};
 use super::report::{NodeReport, quote, update_scrape_config};
 use super::{Arguments, add_pod, freshness};
 use crate::change::learners;
+use crate::configuration::region_names;
 use crate::output::{exit_code, fail, format_warnings, invalid_usage, print_result};
-use crate::quorum::region_names;
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let mut directory = match open(arguments) {

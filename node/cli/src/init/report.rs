@@ -15,7 +15,7 @@ use quorum::{Configuration, Phase};
 use serde::Serialize;
 
 use super::Arguments;
-use crate::quorum::region_names;
+use crate::configuration::region_names;
 
 pub(super) const TWO_REGIONS: &str =
     "With two regions, failover needs `synod recover`, or a third site (docs/install/two-datacentres.md).";

@@ -6,7 +6,7 @@ use quorum::Configuration;
 use quorum::goal::{SurvivalGoal, Survive};
 use quorum::latency::RoundTrips;
 
-use crate::quorum::target::with_system;
+use crate::configuration::target::with_system;
 
 /// Checks `--system` against the members of a cluster with majority quorums, and returns it for a settings file.
 pub(super) fn parse_system(cluster: &ClusterLayout, text: &str) -> Result<String> {

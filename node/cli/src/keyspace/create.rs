@@ -23,10 +23,10 @@ use super::placement::{PlacementChoice, PlacementOptions, backup_warning};
 use super::protection::{Protection, ProtectionOptions, describe_closed};
 use super::{reads, regions};
 use crate::change::comparison::ConfigComparison;
+use crate::configuration::read_modes::{self, DEFAULT_WRITE_RATE, WriteOptions};
+use crate::configuration::target::target;
 use crate::keyspace_client::AdminTarget;
 use crate::output::print_step;
-use crate::quorum::read_modes::{self, DEFAULT_WRITE_RATE, WriteOptions};
-use crate::quorum::target::target;
 use crate::risk::RiskKind;
 
 #[derive(Debug, Args)]

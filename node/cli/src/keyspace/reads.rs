@@ -8,9 +8,9 @@ use clap::Args;
 use client::survey::reads::{trade_offs, writes_per_second};
 use status::{NoReadLeaseReason, NodeStatus};
 
+use crate::configuration::read_modes::{DEFAULT_WRITE_RATE, WriteOptions, table};
 use crate::keyspace_client::{AdminTarget, KeyspaceClient};
 use crate::output::print_step;
-use crate::quorum::read_modes::{DEFAULT_WRITE_RATE, WriteOptions, table};
 
 /// How long the command waits for the leader to apply a change of the read mode.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);

@@ -2,8 +2,8 @@
 
 use client::survey::cluster_status::ClusterStatus;
 
+use crate::configuration::region_names;
 use crate::keyspace_client::KeyspaceClient;
-use crate::quorum::region_names;
 
 /// Warns if two regions differ only in case, among the `named` ones and those of the cluster's members.
 pub(super) fn warn_of_similar<'a>(nodes: &KeyspaceClient<'_>, named: impl IntoIterator<Item = &'a String>) {

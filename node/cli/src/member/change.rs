@@ -15,7 +15,7 @@ use super::editor::MemberEditor;
 use super::{SystemChangeOptions, UpdateArgs, departed};
 use crate::change::ConfigurationChange;
 use crate::change::learners::{PromotionAdvice, cluster_view, keeps_a_leader};
-use crate::quorum::target::with_system;
+use crate::configuration::target::with_system;
 use crate::risk::UnacceptedRisksError;
 
 /// Gives the members in `named` this role.

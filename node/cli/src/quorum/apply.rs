@@ -14,11 +14,11 @@ use quorum::{Configuration, SystemSpec};
 use settings::document;
 use settings::keyspace::DEFAULT;
 
-use super::target::{is_settings_file, string_value, system_text, target_with_chooser, with_system};
 use super::{export, lost_voters, origin};
 use crate::change::learners::{PromotionAdvice, cluster_view};
 use crate::change::request::default_endpoints;
 use crate::change::{ConfigurationChange, ReconfigureOptions};
+use crate::configuration::target::{is_settings_file, string_value, system_text, target_with_chooser, with_system};
 use crate::output::{exit_code, invalid_usage};
 
 #[derive(Debug, Args)]

@@ -8,9 +8,7 @@ use settings::keyspace::DEFAULT;
 use toml::Value;
 
 use super::origin;
-
-/// The key that names the keyspace for which a file is meant.
-pub(super) const KEYSPACE_KEY: &str = "keyspace";
+use crate::configuration::target::KEYSPACE_KEY;
 
 /// Returns the file. It has no incarnations, so it stays valid when a disk is replaced.
 ///
@@ -71,8 +69,8 @@ mod tests {
     use quorum::Incarnation;
 
     use super::*;
-    use crate::quorum::target::target;
-    use crate::quorum::testing::cluster;
+    use crate::configuration::target::target;
+    use crate::configuration::testing::cluster;
 
     #[test]
     fn the_file_of_a_keyspace_applies_only_to_that_keyspace() {

@@ -2,20 +2,12 @@
 
 mod apply;
 mod check;
-pub(crate) mod describe;
 mod export;
-pub(crate) mod grid;
 mod lost_voters;
 mod origin;
 mod plan;
 mod plan_table;
-pub(crate) mod read_modes;
-pub(crate) mod region_names;
 mod show;
-pub(crate) mod survival;
-pub(crate) mod target;
-#[cfg(test)]
-pub(crate) mod testing;
 
 use std::process::ExitCode;
 

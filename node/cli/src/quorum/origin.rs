@@ -80,7 +80,7 @@ pub(super) fn update(path: &Path, line: &str, origin: &Origin) -> Result<(), Upd
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::quorum::testing::cluster;
+    use crate::configuration::testing::cluster;
 
     fn origin(places: &str) -> Origin {
         Origin::new("shop", DEFAULT, &cluster("majority", places))

@@ -19,7 +19,7 @@ use settings::{document, genesis, parse_duration};
 use status::ReadsStatus;
 
 use super::plan_table::{commands, table};
-use super::read_modes::{DEFAULT_WRITE_RATE, WriteOptions};
+use crate::configuration::read_modes::{DEFAULT_WRITE_RATE, WriteOptions};
 use crate::output::{fail, failure_json, is_json, print_json};
 
 #[derive(Debug, Args)]
@@ -196,7 +196,7 @@ impl PlanArgs {
                 regions.push(region.clone());
             }
         }
-        for warning in super::region_names::warnings(regions.iter().map(String::as_str)) {
+        for warning in crate::configuration::region_names::warnings(regions.iter().map(String::as_str)) {
             eprintln!("warning: {warning}");
         }
         let round_trips = match (&self.rtt, &input.measured) {

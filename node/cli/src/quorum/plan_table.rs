@@ -10,9 +10,9 @@ use settings::keyspace::DEFAULT;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use super::describe::format_millis;
 use super::plan::PlanInput;
-use super::read_modes;
+use crate::configuration::describe::format_millis;
+use crate::configuration::read_modes;
 
 /// The failure domains, in the order in which they are printed.
 const DOMAIN_ORDER: [FailureDomain; 3] = [FailureDomain::Region, FailureDomain::Zone, FailureDomain::Node];

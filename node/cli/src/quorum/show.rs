@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use super::describe::{self, format_millis, predictions_json};
 use super::export;
 use crate::change::activation_status;
+use crate::configuration::describe::{self, format_millis, predictions_json};
 use crate::node_names::node_cell;
 use crate::output::{fail, is_json, print_json, print_result};
 

@@ -91,7 +91,7 @@ mod tests {
     use status::{ConfigurationStatus, MemberStatus, NodeStatus};
 
     use super::*;
-    use crate::quorum::testing::cluster;
+    use crate::configuration::testing::cluster;
 
     const GROWN: &str = "us eu ap us? eu? ap?";
 

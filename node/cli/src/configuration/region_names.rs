@@ -24,7 +24,7 @@ pub(crate) fn warnings<'a>(regions: impl IntoIterator<Item = &'a str>) -> Vec<St
 }
 
 /// Returns the regions of all members, including learners.
-pub(super) fn of(configuration: &Configuration) -> impl Iterator<Item = &str> {
+pub(crate) fn of(configuration: &Configuration) -> impl Iterator<Item = &str> {
     configuration.members().iter().map(|member| member.region.as_str())
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn warnings_of_change(before: &Configuration, after: &Configuration) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::quorum::testing::cluster;
+    use crate::configuration::testing::cluster;
 
     #[test]
     fn a_change_warns_unless_it_corrects_the_spelling() {

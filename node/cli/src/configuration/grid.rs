@@ -129,7 +129,7 @@ fn data_loss_domain(configuration: &Configuration) -> Option<FailureDomain> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::quorum::testing::cluster;
+    use crate::configuration::testing::cluster;
 
     #[test]
     fn the_variant_that_survives_most_is_chosen() {

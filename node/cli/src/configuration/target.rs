@@ -8,14 +8,16 @@ use quorum::{Configuration, Member, NodeId, Proposal, SystemSpec};
 use settings::{SettingError, document, genesis};
 use status::SystemChooser;
 
-use super::export::KEYSPACE_KEY;
 use super::grid;
+
+/// The key that names the keyspace for which a file is meant.
+pub(crate) const KEYSPACE_KEY: &str = "keyspace";
 
 /// The keys that keep their current values if a file omits them.
 const INHERITED_KEYS: [&str; 3] = ["system", "alpha", "member"];
 
 /// Returns whether a parsed file is a node's settings file: it has more than the keys of a configuration.
-pub(super) fn is_settings_file(values: &Map<String, Value>) -> bool {
+pub(crate) fn is_settings_file(values: &Map<String, Value>) -> bool {
     let is_configuration_key = |key: &str| INHERITED_KEYS.contains(&key) || ["epoch", KEYSPACE_KEY].contains(&key);
     !values.keys().all(|key| is_configuration_key(key))
 }
@@ -85,7 +87,7 @@ pub(crate) fn with_system(now: &Configuration, members: Vec<Member>, text: &str)
 }
 
 /// Replaces the quorum system of `configuration` with the one in `text`, and keeps its epoch.
-pub(super) fn replace_system(configuration: &Configuration, text: &str) -> Result<Configuration> {
+pub(crate) fn replace_system(configuration: &Configuration, text: &str) -> Result<Configuration> {
     let system = if grid::is_bare(text) {
         grid::choose(configuration)?
     } else {
@@ -99,11 +101,11 @@ pub(super) fn replace_system(configuration: &Configuration, text: &str) -> Resul
 }
 
 /// Returns the quorum system of a parsed file, if it is given as text.
-pub(super) fn system_text(values: &Map<String, Value>) -> Option<&str> {
+pub(crate) fn system_text(values: &Map<String, Value>) -> Option<&str> {
     string_value(values, "system")
 }
 
-pub(super) fn string_value<'v>(table: &'v Map<String, Value>, key: &str) -> Option<&'v str> {
+pub(crate) fn string_value<'v>(table: &'v Map<String, Value>, key: &str) -> Option<&'v str> {
     match &table.get(key)?.kind {
         ValueKind::String(text) => Some(text),
         _ => None,
@@ -199,7 +201,7 @@ mod tests {
     use quorum::{Epoch, Role};
 
     use super::*;
-    use crate::quorum::testing::cluster;
+    use crate::configuration::testing::cluster;
 
     fn now() -> Configuration {
         let mut text = "epoch = 7\nalpha = 16\n".to_owned();

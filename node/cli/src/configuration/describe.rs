@@ -13,7 +13,7 @@ use super::region_names;
 const MAX_SHOWN_SETS: usize = 8;
 
 /// Describes the failures that a configuration tolerates.
-pub(super) fn describe(configuration: &Configuration) -> String {
+pub(crate) fn describe(configuration: &Configuration) -> String {
     let mut text = String::new();
     // Writing to a `String` cannot fail.
     let _ = report(configuration, &mut text);
