@@ -35,7 +35,7 @@ mod world;
 
 pub use mutant::{
     BUGS_WITHOUT_MUTANTS, BugWithoutMutant, CATALOGUE, CatalogueEntry, CatalogueError, Chapter, ExpectedResult,
-    MUTANTS, Mutant, MutantKill, MutantResult, RecordedKill, book, book_file, entries, record, recorded,
+    MUTANTS, Mutant, MutantKill, MutantResult, RecordedKill, book, entries, page, page_file, record, recorded,
     transition_entries,
 };
 pub use paxos::MUTANTS_ENABLED;

@@ -4,21 +4,24 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
-use simulator::{CatalogueEntry, book, entries};
+use simulator::{CatalogueEntry, book, entries, page};
 
 use super::mutants::has_core_mutants;
 
 #[derive(Args)]
 pub(super) struct Arguments {
     /// The name of the mutant.
-    #[arg(value_name = "MUTANT", required_unless_present = "book")]
+    #[arg(value_name = "MUTANT", required_unless_present_any = ["book", "page"])]
     mutant: Option<String>,
     /// Print a Mermaid sequence diagram.
     #[arg(long)]
     mermaid: bool,
-    /// Explain all mutants: prints docs/internals/paxos-made-wrong.md.
+    /// Explain all mutants, in Markdown.
     #[arg(long, conflicts_with_all = ["mutant", "mermaid"])]
     book: bool,
+    /// Print docs/internals/paxos-made-wrong.md, which has the first chapters of --book.
+    #[arg(long, conflicts_with_all = ["mutant", "mermaid", "book"])]
+    page: bool,
 }
 
 pub(super) fn execute(arguments: &Arguments) -> ExitCode {
@@ -28,6 +31,7 @@ pub(super) fn execute(arguments: &Arguments) -> ExitCode {
         return ExitCode::from(2);
     }
     let told = match &arguments.mutant {
+        None if arguments.page => page().map_err(anyhow::Error::from),
         None => book().map_err(anyhow::Error::from),
         Some(name) => explain(name, arguments.mermaid),
     };

@@ -340,7 +340,6 @@ impl Node {
                 | Output::ReadSnapshot { .. }
                 | Output::StageSnapshot { .. }
                 | Output::InstallSnapshot { .. } => {}
-                other => unreachable!("the driver must perform every output: {other:?}"),
             }
         }
         leads

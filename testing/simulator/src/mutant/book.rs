@@ -1,20 +1,24 @@
-//! Generates `docs/internals/paxos-made-wrong.md` from the catalogue, with a diagram of each scenario.
+//! Generates "Paxos made wrong" from the catalogue, with a diagram of each scenario. The *book* has all chapters. The
+//! *page*, `docs/internals/paxos-made-wrong.md`, has those that teach Paxos.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::PathBuf;
 
-use super::catalogue::{BUGS_WITHOUT_MUTANTS, CATALOGUE, CatalogueEntry, ExpectedResult};
+use super::catalogue::{BUGS_WITHOUT_MUTANTS, CATALOGUE, CatalogueEntry, Chapter, ExpectedResult};
 use super::matrix::recorded;
 use super::{CatalogueError, Mutant};
 use crate::scenario::play;
 use crate::verification::checker::{Property, Violation};
 
+/// The number of chapters on the page.
+const PAGE_CHAPTERS: usize = 6;
+
 const INTRODUCTION: &str = "\
 # Paxos made wrong
 
 Every rule of [the protocol](protocol.md) prevents a failure. This page breaks the rules, one at a time, in the \
-real code, and shows the messages that lead to the failure. [All rules](#all-rules) lists the examples for each rule.
+real code, and shows the messages that lead to the failure.
 
 ";
 
@@ -31,12 +35,16 @@ votes in no lower ballot from then on, and reports its votes so far.
 votes in a slot, it must propose the value of the highest ballot among them.
 
 A value with the votes of a quorum in one ballot is *chosen*: no other value can be chosen in that slot any more, because the next leader's phase 1 \
-finds it. Here B leads and gets x chosen. Then A takes over, and a client of A writes y:
+finds it.
+
+A leader works on at most `α` slots at once, its *window*. Phase 1 may miss an earlier leader's proposal that was not \
+chosen, so a new leader first fills the `α` slots after the last one that it found with *no-ops*, values that do \
+nothing (L13). Most examples have a window of one slot. Here B leads and gets x chosen. Then A takes over:
 
 ";
 
 const READING_GUIDE: &str = "\
-C is in both quorums, and tells A of x. So A proposes x again in slot 1, and y in slot 2. This needs every rule below.
+C is in both quorums, and tells A of x. So A proposes x again in slot 2, where it would otherwise put a no-op. This needs every rule below.
 
 ## How to read this page
 
@@ -51,8 +59,20 @@ for mutants that have no such scenario. `simulate explain NAME` prints each diag
 
 Terms used in the rules: Q1 and Q2 are quorums of phase 1 and of phase 2. `c`, the chosen prefix, is the slot up to which a node knows all chosen values; a \
 value learned *above a gap* lies beyond the first slot that it does not know. `α`, the window, is the number of slots above `c` on which a leader may work at once. The horizon is \
-the last slot in which phase 1 found a vote; a no-op is a value that does nothing. Chosen slots are applied to the state machine in order; when that is \
+`α` above the last slot in which phase 1 found a vote. Chosen slots are applied to the state machine in order; when that is \
 durable everywhere the slots are trimmed, that is, removed from the journals. An incarnation is the number of a node's disk, an epoch the number of a configuration.
+
+";
+
+const OTHER_CHAPTERS_INTRODUCTION: &str = "\
+## The other chapters
+
+The simulator explains the rules beyond Paxos itself in the same way:
+
+```sh
+cargo run --release -p simulator --features mutants -- explain --book         # all chapters, with indexes
+cargo run --release -p simulator --features mutants -- explain grant-ignored  # one mutant
+```
 
 ";
 
@@ -62,7 +82,7 @@ const MUTANT_TABLE_INTRODUCTION: &str = "\
 In its scenario above, a mutant must violate the named property. In the simulated cluster, under random faults, a checker \
 must detect the mutant, usually long before a client could notice: the last column names the checker and the recorded seed. The checkers are files in \
 `testing/simulator/src/verification/checker/`. Mutants that must survive are run for millions of events, and their mutated code must have run. \
-`simulate mutants` tests all of them; `simulate explain --book` writes this page.
+`simulate mutants` tests all of them.
 
 ";
 
@@ -102,32 +122,51 @@ fn rule(protocol: &str, name: &str) -> Option<String> {
 /// Generates the page.
 ///
 /// # Errors
+/// As for [`book`].
+pub fn page() -> Result<String, CatalogueError> {
+    let (included, others) = CATALOGUE.split_at(PAGE_CHAPTERS);
+    let mut text = chapters(included)? + OTHER_CHAPTERS_INTRODUCTION;
+    for chapter in others {
+        text += &format!("- {}\n", chapter.title);
+    }
+    Ok(text)
+}
+
+/// Generates the book: all chapters, and the indexes of rules and mutants.
+///
+/// # Errors
 /// [`CatalogueError`] if a file cannot be read or parsed, a scenario ends unexpectedly, or this build lacks the
 /// mutants.
 pub fn book() -> Result<String, CatalogueError> {
+    let mut text = chapters(CATALOGUE)?;
+    text += &rule_index()?;
+    text += MUTANT_TABLE_INTRODUCTION;
+    text += &mutant_table()?;
+    text += &missing();
+    Ok(text)
+}
+
+/// Returns these chapters, after the introduction and their table of contents.
+fn chapters(chapters: &[Chapter]) -> Result<String, CatalogueError> {
     let mut protocol = String::new();
     for name in ["docs/internals/protocol.md", "docs/guarantees/watches.md"] {
         protocol += &std::fs::read_to_string(file(name)).map_err(CatalogueError::io(name))?;
     }
-    let mut page = format!(
+    let mut text = format!(
         "{INTRODUCTION}{}{NORMAL_CASE}{}{READING_GUIDE}",
-        contents()?,
+        contents(chapters)?,
         normal_case_diagram()?
     );
     let mut told = BTreeSet::new();
-    for chapter in CATALOGUE {
-        page += &format!("## {}\n\n{}\n\n", chapter.title, chapter.introduction);
+    for chapter in chapters {
+        text += &format!("## {}\n\n{}\n\n", chapter.title, chapter.introduction);
         let mut before = None;
         for entry in chapter.entries {
-            page += &section(entry, &protocol, &mut told, before == Some(entry.expected))?;
+            text += &section(entry, &protocol, &mut told, before == Some(entry.expected))?;
             before = Some(entry.expected);
         }
     }
-    page += &rule_index()?;
-    page += MUTANT_TABLE_INTRODUCTION;
-    page += &mutant_table()?;
-    page += &missing();
-    Ok(page)
+    Ok(text)
 }
 
 /// Returns the number of the rule that a mutant breaks, without any sub-clause, and the heading of the mutant's
@@ -147,9 +186,9 @@ fn anchor(heading: &str) -> String {
 }
 
 /// Returns the table of contents: each chapter with links to its mutants, grouped by rule.
-fn contents() -> Result<String, CatalogueError> {
+fn contents(chapters: &[Chapter]) -> Result<String, CatalogueError> {
     let mut text = "## Contents\n\n| chapter | rule: how it is broken |\n|---|---|\n".to_owned();
-    for chapter in CATALOGUE {
+    for chapter in chapters {
         let mut stories: Vec<(&str, Vec<String>)> = Vec::new();
         for entry in chapter.entries {
             let (rule, heading) = heading(entry)?;
@@ -366,6 +405,6 @@ fn missing() -> String {
 
 /// Returns the path of the generated page.
 #[must_use]
-pub fn book_file() -> PathBuf {
+pub fn page_file() -> PathBuf {
     file("docs/internals/paxos-made-wrong.md")
 }

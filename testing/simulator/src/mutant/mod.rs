@@ -10,7 +10,7 @@ mod matrix;
 mod search_profiles;
 mod sketches;
 
-pub use book::{book, book_file};
+pub use book::{book, page, page_file};
 pub use catalogue::{
     BUGS_WITHOUT_MUTANTS, BugWithoutMutant, CATALOGUE, CatalogueEntry, Chapter, ExpectedResult, entries,
     transition_entries,

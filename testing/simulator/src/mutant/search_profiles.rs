@@ -23,7 +23,7 @@ fn initial_scenario(name: &str) -> Scenario {
         "trimmed-unflushed" | "claim-flushed" | "applied-before-durable" => "3 majority cache 0",
         _ => "3 majority",
     };
-    format!("> cluster {text} alpha 4 without-L13 untimed")
+    format!("> cluster {text} alpha 2 untimed")
         .parse()
         .expect("the text above is a valid scenario")
 }

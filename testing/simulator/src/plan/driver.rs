@@ -1,29 +1,22 @@
-//! The part of a plan that concerns the server around the core: its version, and the optional inputs that it gives.
+//! The part of a plan that concerns the server around the core: its window, and the optional inputs that it gives.
 
 use std::time::Duration;
 
 use control::mutant::ControlMutant;
 use paxos::mutant::Mutant as CoreMutant;
-use quorum::NodeSet;
 use test_common::random::{Random, RandomStream};
 
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
-use crate::plan::swarm::Plan;
 
-/// Above this window, the no-ops of L13 would take most events of a run, so more runs have older builds.
-const LARGE_WINDOW: u64 = 32;
+/// Above this window, the no-ops of L13 take most events of a run, so few runs have a larger one.
+pub(super) const LARGE_WINDOW: u64 = 32;
 
-/// The behaviour of the nodes' drivers. The default is a cluster of older builds without optional inputs, in which no
-/// newer rule hides a mutant.
+/// The behaviour of the nodes' drivers. The default gives no optional inputs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DriverPlan {
-    /// A number below eight. The lowest ones stand for mixed versions.
-    version_draw: u64,
-    /// The nodes that follow L13 and X6 in a run with mixed versions.
-    upgraded: NodeSet,
-    /// Whether the log controllers execute their read barriers in `default` (M9).
-    pub(crate) refreshes_catalogue: bool,
+    /// The window that the run uses instead of a large one.
+    pub(super) smaller_window: Option<u64>,
     pub(crate) heartbeats_together: bool,
     /// The node that campaigns as soon as the log is created.
     pub(crate) bootstrap_leader: Option<NodeIndex>,
@@ -49,10 +42,10 @@ pub(crate) struct DriverPlan {
 impl DriverPlan {
     pub(super) fn draw(seed: u64, election_timeout: Duration) -> DriverPlan {
         let random = &mut Random::new(!seed, RandomStream::Process);
+        let avoids_large_window = random.chance(750);
+        let smaller_window = random.magnitude(1, LARGE_WINDOW);
         DriverPlan {
-            version_draw: random.below(8),
-            upgraded: NodeSet::from_bits(random.next_u64() & random.next_u64()),
-            refreshes_catalogue: true,
+            smaller_window: avoids_large_window.then_some(smaller_window),
             heartbeats_together: random.chance(750),
             bootstrap_leader: random.chance(500).then(|| NodeIndex(random.below(3) as u8)),
             input_interval: (random.chance(400)).then(|| election_timeout * random.magnitude(1, 16) as u32),
@@ -77,20 +70,5 @@ impl DriverPlan {
             Mutant::Core(CoreMutant::SnapshotSourcePinned)
                 | Mutant::Control(ControlMutant::ChangeLockIgnored | ControlMutant::LatePermitIgnored)
         )
-    }
-}
-
-impl Plan {
-    pub(crate) fn has_older_builds(&self) -> bool {
-        self.driver.version_draw
-            < if self.configuration.alpha() > LARGE_WINDOW {
-                6
-            } else {
-                1
-            }
-    }
-
-    pub(crate) fn is_older_build(&self, host: NodeIndex) -> bool {
-        self.has_older_builds() && !self.driver.upgraded.contains(host.0)
     }
 }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use paxos::LeaseOptions;
-use quorum::NodeSet;
 use test_common::random::{Random, RandomStream};
 
 use crate::plan::fault_scheduler::FaultKind;
@@ -27,8 +26,6 @@ pub(crate) struct LocalReadPlan {
     pub(crate) implicit_leases: bool,
     /// The mean time after which a node is told to disable or re-enable local reads. Each node is told independently.
     pub(crate) switch: Option<Duration>,
-    /// The nodes that run an older build without local reads.
-    pub(crate) old: NodeSet,
 }
 
 impl LocalReadPlan {
@@ -41,17 +38,14 @@ impl LocalReadPlan {
 
     fn draw(plan: &Plan, random: &mut Random) -> LocalReadPlan {
         let timeout = plan.tuning.election_timeout;
-        let mut old = NodeSet::EMPTY;
-        if random.chance(200) {
-            old.extend([(); 2].map(|()| random.index(plan.nodes()) as u8));
-        }
+        // The recorded seeds depend on the positions of the draws below.
+        random.next_u64();
         LocalReadPlan {
             write_within: timeout * *random.pick(&[0, 0, 4, 8]) / 8,
             margin: timeout * *random.pick(&[0, 0, 1]) / 8,
             farthest: *random.pick(&[timeout, timeout, timeout, plan.tuning.heartbeat_interval / 2]),
             implicit_leases: random.chance(500),
             switch: random.chance(400).then(|| timeout * random.magnitude(1, 16) as u32),
-            old,
         }
     }
 }

@@ -5,6 +5,7 @@
 //! | [`swarm`] | the [`Plan`](swarm::Plan): options, workload and faults of a seed |
 //! | [`membership`] | the members and their quorum system |
 //! | [`focus`] | runs with few kinds of faults, for violations that need several events to coincide |
+//! | [`hidden_mutants`] | the mutants whose runs omit some other rules |
 //! | [`fault_scheduler`] | the kinds of faults, and their timing |
 //! | [`leader_leases`], [`client_leases`] | leader leases and leadership transfers; client leases |
 //! | [`local_reads`] | local reads |
@@ -17,6 +18,7 @@ pub(crate) mod client_leases;
 pub(crate) mod driver;
 pub(crate) mod fault_scheduler;
 pub(crate) mod focus;
+pub(crate) mod hidden_mutants;
 pub(crate) mod keyspaces;
 pub(crate) mod leader_leases;
 pub(crate) mod local_reads;

@@ -12,9 +12,10 @@ use test_common::random::{Random, RandomStream};
 
 use crate::mutant::Mutant;
 use crate::plan::client_leases::ClientLeasePlan;
-use crate::plan::driver::DriverPlan;
+use crate::plan::driver::{DriverPlan, LARGE_WINDOW};
 use crate::plan::fault_scheduler::FaultKind;
 use crate::plan::focus::FaultFocus;
+use crate::plan::hidden_mutants::is_hidden;
 use crate::plan::keyspaces::ControlFeature;
 use crate::plan::leader_leases::LeaderLeasePlan;
 use crate::plan::local_reads::LocalReadPlan;
@@ -37,6 +38,8 @@ pub struct Plan {
     pub seed: u64,
     /// The mutant that is enabled on all nodes, if any.
     pub mutant: Option<Mutant>,
+    /// Whether the nodes run without L13, X6, X8 and M9, because those would hide the mutant.
+    pub(crate) omits_hiding_rules: bool,
     pub(super) checked_properties: PropertySet,
     /// The branches that the run takes, if it aims its faults at transitions.
     pub(crate) branches: Option<Vec<Branch>>,
@@ -44,6 +47,8 @@ pub struct Plan {
     pub(crate) omitted: BTreeSet<u64>,
     /// The first configuration of the cluster, which has all nodes.
     pub(crate) configuration: Configuration,
+    /// The window of the seed before it is reduced to limit the no-ops of L13.
+    pub(super) unreduced_window: u64,
     /// The first configuration of this log, if it is that of a keyspace.
     pub(crate) keyspace_genesis: Option<Configuration>,
     /// One-way delays by sender and receiver.
@@ -204,10 +209,12 @@ impl Plan {
         let mut plan = Plan {
             seed,
             mutant: None,
+            omits_hiding_rules: false,
             checked_properties: PropertySet::ALL,
             branches: None,
             omitted: BTreeSet::new(),
             configuration,
+            unreduced_window: alpha.into(),
             keyspace_genesis: None,
             delays,
             network: network_profile(random, jitter, election_timeout),
@@ -234,6 +241,11 @@ impl Plan {
             features: Vec::new(),
             restores_despite_old_messages: false,
         };
+        if let Some(window) = plan.driver.smaller_window
+            && plan.unreduced_window > LARGE_WINDOW
+        {
+            plan.set_window(window);
+        }
         let backlog = &mut Random::new(seed, RandomStream::Backlog);
         plan.tuning.max_backlog_bytes = *backlog.pick(&[UNLIMITED_BACKLOG, UNLIMITED_BACKLOG, 64 << 10, 2 << 10]);
         plan.leader_leases = LeaderLeasePlan::new(seed, &mut plan.drift, election_timeout, &mut plan.faults);
@@ -252,6 +264,10 @@ impl Plan {
         if let Some(mutant) = mutant {
             // The recorded seeds of the other rules were found without host probes.
             self.probes_hosts = mutant.rule() == "E17";
+        }
+        if mutant.is_some_and(is_hidden) {
+            self.omits_hiding_rules = true;
+            self.set_window(self.unreduced_window);
         }
         if let Some(mutant) = mutant.filter(|mutant| RecoveryPlan::is_needed_by(*mutant)) {
             return self.with_recovery_mutant(mutant);
@@ -321,6 +337,14 @@ impl Plan {
     #[must_use]
     pub fn reduced(self, reduction: &Reduction) -> Plan {
         reduction.apply(&self)
+    }
+
+    fn set_window(&mut self, window: u64) {
+        let proposal = Proposal {
+            alpha: window as u32,
+            ..self.configuration.proposal().clone()
+        };
+        self.configuration = Configuration::new(proposal).expect("the quorums do not depend on the window");
     }
 
     /// Keeps only the first `nodes` nodes. The quorum system stays if it fits them, and otherwise becomes a majority.

@@ -24,6 +24,8 @@ use crate::verification::checker::{Property, Violation};
 /// command that cannot be executed in the current run is skipped.
 #[derive(Clone, Debug)]
 pub struct Scenario {
+    /// The comment lines before the first command. They are kept when the scenario is shrunk.
+    comments: Vec<String>,
     /// The arguments of the `cluster` command, as text and parsed.
     setup: (String, ClusterSetup),
     commands: Vec<String>,
@@ -43,13 +45,17 @@ impl Scenario {
     }
 
     fn with(&self, commands: Vec<String>) -> Scenario {
-        let setup = self.setup.clone();
-        Scenario { setup, commands }
+        Scenario {
+            comments: self.comments.clone(),
+            setup: self.setup.clone(),
+            commands,
+        }
     }
 }
 
 impl fmt::Display for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.comments.iter().try_for_each(|comment| writeln!(f, "{comment}"))?;
         writeln!(f, "> cluster {}", self.setup.0)?;
         self.commands.iter().try_for_each(|command| writeln!(f, "> {command}"))
     }
@@ -95,7 +101,9 @@ impl FromStr for Scenario {
         let parsed = setup
             .parse::<ClusterSetup>()
             .map_err(ParseScenarioError::InvalidCluster)?;
+        let comments = text.lines().take_while(|line| line.starts_with('#'));
         let scene = Scenario {
+            comments: comments.map(str::to_owned).collect(),
             setup: (setup.to_owned(), parsed),
             commands: commands.collect::<Result<_, _>>()?,
         };
@@ -227,7 +235,7 @@ mod tests {
 
     #[test]
     fn a_scenario_round_trips_through_its_text() {
-        let text = "> cluster 3 majority untimed\n> stand 1 2\n> deliver-one 1->2 Prepare\n> restart 2\n";
+        let text = "# Why.\n> cluster 3 majority untimed\n> stand 1 2\n> deliver-one 1->2 Prepare\n> restart 2\n";
         assert_eq!(text.parse::<Scenario>().expect("a valid scenario").to_string(), text);
     }
 

@@ -237,7 +237,7 @@ mod tests {
     fn a_search_finds_a_minimal_scenario() {
         let (mutant, property) = (Mutant::ReadLocally, Property::RealTime);
         let hunt = ScenarioSearch {
-            scenario: "> cluster 3 majority without-L13 untimed"
+            scenario: "> cluster 3 majority alpha 1 untimed"
                 .parse()
                 .expect("a valid scenario"),
             weights: EventWeights {

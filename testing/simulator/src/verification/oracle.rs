@@ -40,7 +40,7 @@ pub(crate) struct Oracle {
     applied: AppliedChecker,
     acknowledged: AcknowledgedWrites,
     real_time: RealTimeChecker,
-    /// `None` in runs with older builds, which do not follow L13.
+    /// `None` in the runs of mutants that omit L13.
     late_writes: Option<LateWriteChecker>,
     reference: ReferenceStore,
     chunks: SnapshotChunks,
@@ -66,7 +66,7 @@ impl Oracle {
             applied: AppliedChecker::new(nodes, plan.genesis()),
             acknowledged: AcknowledgedWrites::default(),
             real_time: RealTimeChecker::default(),
-            late_writes: (!plan.has_older_builds()).then(LateWriteChecker::default),
+            late_writes: (!plan.omits_hiding_rules).then(LateWriteChecker::default),
             reference: ReferenceStore::new(),
             chunks: SnapshotChunks::default(),
             reference_slot: Slot::ZERO,

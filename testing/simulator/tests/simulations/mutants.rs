@@ -3,7 +3,7 @@
 
 #![cfg(feature = "mutants")]
 
-use simulator::{book, book_file, entries, recorded};
+use simulator::{book, entries, page, page_file, recorded};
 
 /// The number of events that a mutant must survive, or be killed within. `simulate mutants` uses more.
 const MAX_EVENTS: u64 = 300_000;
@@ -35,13 +35,21 @@ fn every_mutant_has_its_expected_result() {
 
 #[test]
 fn the_generated_page_is_up_to_date() {
-    let written = std::fs::read_to_string(book_file()).expect("docs/internals/paxos-made-wrong.md");
-    let told = book().expect("every scenario plays");
+    let written = std::fs::read_to_string(page_file()).expect("docs/internals/paxos-made-wrong.md");
+    let told = page().expect("every scenario plays");
     let differing = written.lines().zip(told.lines()).position(|(old, new)| old != new);
     assert!(
         written == told,
         "docs/internals/paxos-made-wrong.md differs from line {:?} on; regenerate it with\n\
-         cargo run --release -p simulator --features mutants -- explain --book > docs/internals/paxos-made-wrong.md",
+         cargo run --release -p simulator --features mutants -- explain --page > docs/internals/paxos-made-wrong.md",
         differing.map(|line| line + 1)
     );
+}
+
+#[test]
+fn the_book_explains_every_mutant() {
+    let book = book().expect("every scenario plays, and every rule is documented");
+    for entry in entries() {
+        assert!(book.contains(&format!("(`{}`)", entry.name)), "{}", entry.name);
+    }
 }

@@ -16,6 +16,12 @@ fn no_scenario_violates_a_property_without_its_mutant() {
             entry.name,
             harm.transcript.text()
         );
+        let text = scene.to_string();
+        assert!(
+            !text.contains(" without-") || text.starts_with("# Without "),
+            "the scenario of {} disables a rule, so it must begin with the reason",
+            entry.name
+        );
         played += 1;
     }
     assert!(played > 50, "only {played} scenarios were found");

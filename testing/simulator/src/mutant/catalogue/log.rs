@@ -36,7 +36,7 @@ without votes, and the candidate fills them.",
             title: "A chosen value, reported as if it were an old vote",
             change: "A value that was learned as chosen above a gap is reported in the lowest ballot instead of the promised one.",
             outcome: "Learning a value replaces the acceptor's vote for it, so the report is the last trace of that vote. Reported too low, \
-it loses against a vote for a value that was never chosen. This takes five nodes, a slow disk and a crash: it is the longest example on this page.",
+it loses against a vote for a value that was never chosen. This takes five nodes, a slow disk and a crash.",
             expected: Killed(Agreement),
         },
         CatalogueEntry {

@@ -2,7 +2,9 @@
 
 use super::ExpectedResult::{Elsewhere, Killed, Stuck, Survives};
 use super::{CatalogueEntry, Chapter};
-use crate::verification::checker::Property::{Acknowledged, Agreement, Evidence, NoPanic, NoVoteBelow, PromisesGrow};
+use crate::verification::checker::Property::{
+    Acknowledged, Agreement, Evidence, LateWrites, NoPanic, NoVoteBelow, PromisesGrow,
+};
 
 pub(super) const VOTES: Chapter = Chapter {
     title: "Promise and vote",
@@ -104,7 +106,7 @@ has a mutant.",
         CatalogueEntry {
             name: "adopt-none",
             title: "Ignored reports",
-            change: "A new leader proposes its own commands from the first free slot on, and ignores all reported votes.",
+            change: "A new leader ignores all reported votes, and treats their slots as free.",
             outcome: "It overwrites a value with the votes of a quorum.",
             expected: Killed(Agreement),
         },
@@ -129,7 +131,7 @@ instead, in whatever ballot they are.",
             title: "The first value that is reported",
             change: "A candidate takes the vote that arrived first and ignores later ones.",
             outcome: "The order of arrival says nothing about chosen values. Here the first report is the candidate's own: C voted x at 1.C, \
-long before B voted y at 2.B.",
+long before B voted for a no-op at 2.B.",
             expected: Killed(Agreement),
         },
         CatalogueEntry {
@@ -175,9 +177,10 @@ heard. It must ask about all slots above the prefix that it knows to be chosen."
             name: "hole-filled",
             title: "Commands in holes",
             change: "A new leader fills a slot for which no vote was reported with a waiting command instead of a no-op.",
-            outcome: "This is safe: where a whole phase-1 quorum reports no vote, nothing was chosen in a lower ballot, and any value is \
-allowed. The no-op is a choice: it keeps commands in the order in which they were proposed.",
-            expected: Survives(&[]),
+            outcome: "Agreement holds: where a whole phase-1 quorum reports no vote, nothing was chosen in a lower ballot, \
+and any value is allowed. But L13 needs the no-ops. Without them, a leader answers clients while a later slot may \
+still get the command of an earlier leader. (The checker of that rule is left out here.)",
+            expected: Survives(&[LateWrites]),
         },
         CatalogueEntry {
             name: "holes-left",

@@ -439,7 +439,6 @@ impl Cluster {
                 self.on_replica_event(host, &note);
                 self.check_lease(host, &note)
             }
-            other => unreachable!("the driver must perform every output: {other:?}"),
         }
     }
 

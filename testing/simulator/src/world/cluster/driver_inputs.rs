@@ -11,10 +11,14 @@ use crate::verification::coverage::CoveragePoint;
 
 impl Cluster {
     /// Configures a new replica, before its first input.
-    pub(super) fn prepare_replica(&mut self, host: NodeIndex, replica: &mut Replica, now: Time) {
-        if self.plan.is_older_build(host) {
+    pub(super) fn prepare_replica(&mut self, replica: &mut Replica, now: Time) {
+        if self.plan.omits_hiding_rules {
             replica.handle_input(now, Input::LeaveOldWindowOpen);
             replica.handle_input(now, Input::RetireWithoutDrain);
+        }
+        // The TLA+ model has neither relays nor witnesses.
+        if self.spec.is_some() {
+            replica.handle_input(now, Input::DisableRelays);
         }
         if self.draws_driver_input(100) {
             replica.handle_input(now, Input::EarlierLease(self.plan.tuning.election_timeout * 2));

@@ -124,7 +124,7 @@ impl Cluster {
         let log_sizes = self.nodes[host.index()].disk.log_sizes(&recovered);
         let mut replica = Replica::new(options, recovered, self.random.process.next_u64(), origin);
         replica.handle_input(origin, Input::LogSizes(log_sizes));
-        self.prepare_replica(host, &mut replica, origin);
+        self.prepare_replica(&mut replica, origin);
         let node = &mut self.nodes[host.index()];
         let doom = (node.crash_loop > 0).then(|| {
             node.crash_loop -= 1;

@@ -1,7 +1,6 @@
 //! Local reads: enables and disables them at each node, and checks the guarantee of every read lease.
 
 use paxos::effect::Input;
-use paxos::wire::Message;
 use paxos::{ReadLeaseOptions, ReadSource, Slot};
 
 use crate::node_index::NodeIndex;
@@ -27,11 +26,7 @@ impl Cluster {
 
     /// Schedules the moment at which a new process learns from its state that local reads are enabled.
     pub(super) fn start_local_reads(&mut self, host: NodeIndex) {
-        if self
-            .plan
-            .local_reads
-            .is_some_and(|lending| !lending.old.contains(host.0))
-        {
+        if self.plan.local_reads.is_some() {
             let span = self.random.lending.exponential(self.plan.tuning.heartbeat_interval);
             self.schedule_at_node(span, host, NodeEvent::SetLocalReads { everywhere: true });
         }
@@ -49,12 +44,6 @@ impl Cluster {
             let everywhere = !everywhere;
             self.schedule_at_node(span, host, NodeEvent::SetLocalReads { everywhere });
         }
-    }
-
-    /// Returns whether a message must be dropped because the receiver's build does not support it.
-    pub(super) fn is_too_new(&self, message: &Message, to: NodeIndex) -> bool {
-        matches!(message, Message::ReadLease(_))
-            && self.plan.local_reads.is_some_and(|lending| lending.old.contains(to.0))
     }
 
     /// Records that some node may now apply `slot`, and checks that no node holds a read lease for an earlier slot.

@@ -64,9 +64,6 @@ impl Cluster {
     pub(super) fn transmit(&mut self, host: NodeIndex, envelope: Envelope) -> CheckResult {
         self.check_sent(host, &envelope)?;
         let to = NodeIndex::of(envelope.to.node);
-        if self.is_too_new(&envelope.message, to) {
-            return Ok(());
-        }
         let frame = envelope.encode();
         self.trace.mix(digest(&frame));
         let is_slowed = self.phase == RunPhase::Faults && envelope.message.priority() == MessagePriority::Bulk;

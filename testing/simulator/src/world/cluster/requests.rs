@@ -316,7 +316,7 @@ impl Cluster {
         let Some(process) = node
             .process
             .as_mut()
-            .filter(|_| !node.paused && !self.plan.is_older_build(host))
+            .filter(|_| !node.paused && !self.plan.omits_hiding_rules)
         else {
             return Ok(());
         };

@@ -172,7 +172,7 @@ impl MultiLogCluster {
             view.in_maintenance.clear();
         }
         let mut actions = executor.controller.step(own.now, &view);
-        if actions.log == Some(Action::CatalogueBarrier) && !self.plan.driver.refreshes_catalogue {
+        if actions.log == Some(Action::CatalogueBarrier) && self.plan.omits_hiding_rules {
             executor.controller.on_outcome(Outcome::Done);
             actions.log = executor.controller.step(own.now, &view).log;
         }
