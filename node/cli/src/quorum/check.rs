@@ -10,9 +10,9 @@ use quorum::{Configuration, ConfigurationError, Epoch, Member, Proposal, SystemS
 use serde_json::{Value, json};
 use settings::{SettingError, document, genesis};
 
-use super::export::KEYSPACE_KEY;
 use super::plan::hypothetical_members;
 use crate::configuration::describe::{describe, to_json};
+use crate::configuration::target::KEYSPACE_KEY;
 use crate::configuration::target::replace_system;
 use crate::output::{invalid_usage, is_json, print_json};
 
