@@ -68,6 +68,7 @@ impl TlsFiles {
 mod tests {
     use rcgen::{CertifiedKey, KeyPair};
     use rustls::ServerConfig;
+    use rustls::pki_types::PrivateKeyDer;
     use rustls::server::WebPkiClientVerifier;
     use tokio::net::TcpListener;
     use tokio_rustls::TlsAcceptor;
