@@ -341,10 +341,6 @@ impl Target for Cluster {
     fn max_think_time(&self) -> Duration {
         Duration::from_millis(10)
     }
-
-    fn has_mixed_versions(&self) -> bool {
-        self.plan.has_mixed_versions()
-    }
 }
 
 impl Drop for Cluster {
@@ -417,8 +413,7 @@ fn describe(plan: &RoundPlan, node: NodeId, keyspace_ports: &BTreeMap<&str, u16>
     } else if plan.verdicts.is_some() {
         layout.set("listen.domain", DOMAIN, "");
     }
-    // Releases up to 0.3.0 have no detours, and reject the setting.
-    if !plan.detours && plan.old_binary(node).is_none() {
+    if !plan.detours {
         layout.set("peers.detours", "off", "");
     }
     Ok(layout)

@@ -184,8 +184,7 @@ impl<T: Target> LeaseClient<T> {
         if self.sabotage == Some(DeliberateBug::ReleasedLock) {
             let _ = connect.unlock(&held).await;
         }
-        if !self.target.has_mixed_versions()
-            && connect.exists(&held.key).await.is_ok_and(|exists| !exists)
+        if connect.exists(&held.key).await.is_ok_and(|exists| !exists)
             && connect.leases().await.is_ok_and(|leases| leases.contains(&lease))
         {
             self.watches.on_lock_lost(&held);

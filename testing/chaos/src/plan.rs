@@ -155,11 +155,6 @@ impl RoundPlan {
         self.old_binary = Some(old_binary);
     }
 
-    /// Returns whether some nodes run an earlier release, which gives no guarantees for cancelled calls.
-    pub(crate) fn has_mixed_versions(&self) -> bool {
-        self.old_binary.is_some()
-    }
-
     /// Returns the earlier release's binary if `node` runs it. Every other node does, and two rounds later the rest.
     pub(crate) fn old_binary(&self, node: NodeId) -> Option<&Path> {
         let is_old = node.0 % 2 == self.seed / 2 % 2;

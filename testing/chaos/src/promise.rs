@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 use tonic::codegen::http::Request;
 
 use crate::cluster::{Cluster, request_json};
-use crate::node_process::NodeState;
 
 /// Longer than a node needs to give up on the leaders that it asks.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(25);
@@ -127,14 +126,8 @@ pub(crate) struct Permit {
 }
 
 impl Cluster {
-    /// Returns the node to ask in place of `observer`, because releases up to 0.3.0 have no `/v1/verdict`.
-    pub(crate) fn verdict_source(&self, observer: NodeId) -> Option<NodeId> {
-        let mut nodes = std::iter::once(observer).chain(self.nodes_in(&[NodeState::Up]));
-        nodes.find(|node| self.plan.old_binary(*node).is_none())
-    }
-
     pub(crate) async fn verdict_at(&self, observer: NodeId) -> Option<Verdict> {
-        let port = self.process(self.verdict_source(observer)?).member.http;
+        let port = self.process(observer).member.http;
         request_json(port, Request::get("/v1/verdict"), String::new(), RESPONSE_TIMEOUT).await
     }
 

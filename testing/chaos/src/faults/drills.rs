@@ -112,7 +112,7 @@ impl Drills {
             }
             return Ok(());
         }
-        if self.sabotage.is_none() && !self.context.cluster.plan.has_mixed_versions() {
+        if self.sabotage.is_none() {
             self.cancel_calls(&replicas).await?;
         }
         // Self-join grants a node three incarnations per day, so each drill wipes another node.

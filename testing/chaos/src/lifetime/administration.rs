@@ -58,7 +58,6 @@ impl Lifetime {
 
     /// Runs a command once, and updates the models if it succeeds.
     pub(super) async fn execute(&mut self, line: &CommandLine, limit: Duration) -> DrillResult<Reply> {
-        self.record_placement(line);
         let begun = Instant::now();
         let reply = self.deployment.synod(line, limit).await?;
         self.log(&format!("  {line}: {}", reply.describe()));

@@ -179,8 +179,4 @@ impl Target for WorkloadTarget {
     fn max_think_time(&self) -> Duration {
         Duration::from_millis(600)
     }
-
-    fn has_mixed_versions(&self) -> bool {
-        false
-    }
 }

@@ -173,7 +173,6 @@ impl Deployment {
             host.address()
         ));
         member.try_start(false).context("cannot start a node")?;
-        self.disruptions.on_out_of_service(node, Instant::now());
         self.connector.set_host(node, Some(host));
         Ok(())
     }
@@ -201,7 +200,6 @@ impl Deployment {
     pub(super) fn set_full(&mut self, node: u64, is_full: bool) -> anyhow::Result<()> {
         if is_full {
             self.disruptions.on_failure(node, Instant::now());
-            self.disruptions.on_out_of_service(node, Instant::now());
         }
 
         let data = self.machine(node).member.data();

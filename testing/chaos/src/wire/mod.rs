@@ -98,9 +98,6 @@ pub(crate) trait Target: Send + Sync + 'static {
 
     /// Returns the maximum delay between a response and a key-value client's next request.
     fn max_think_time(&self) -> Duration;
-
-    /// Returns whether some nodes run a release that gives no guarantees for cancelled calls.
-    fn has_mixed_versions(&self) -> bool;
 }
 
 /// A client's connection to one node.

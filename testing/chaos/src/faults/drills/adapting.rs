@@ -16,9 +16,6 @@ impl Drills {
         let cluster = &self.context.cluster;
         let mut killed: Vec<NodeId> = Vec::new();
         for node in replicas {
-            if cluster.verdict_source(node).is_none() {
-                break;
-            }
             let name = cluster.plan.client_keyspace();
             let works = |verdict: &Verdict| verdict.is_working(name);
             let verdict = self.await_verdict(node, "the clients' keyspace works", works).await?;

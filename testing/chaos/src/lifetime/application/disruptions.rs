@@ -11,8 +11,6 @@ pub(in crate::lifetime) struct Disruptions {
     voters: BTreeSet<u64>,
     /// How many voters may fail, by the cluster's verdict.
     tolerance: usize,
-    /// The replicas that run the earlier release.
-    outdated: BTreeSet<u64>,
     /// The nodes that were stopped or filled, and have not been seen to vote since.
     failed: BTreeSet<u64>,
     /// For each kill, the time from just before the signal until the exit.
@@ -22,12 +20,11 @@ pub(in crate::lifetime) struct Disruptions {
 }
 
 impl Disruptions {
-    pub(super) fn new(replicas: &[u64], voters: BTreeSet<u64>, tolerance: usize, outdated: &[u64]) -> Disruptions {
+    pub(super) fn new(replicas: &[u64], voters: BTreeSet<u64>, tolerance: usize) -> Disruptions {
         Disruptions {
             replicas: replicas.iter().copied().collect(),
             voters,
             tolerance,
-            outdated: outdated.iter().copied().filter(|it| replicas.contains(it)).collect(),
             ..Disruptions::default()
         }
     }
@@ -60,19 +57,7 @@ impl Disruptions {
         self.replicas.remove(&node);
         self.voters.remove(&node);
 
-        self.on_out_of_service(node, now);
         self.check_endpoints(now);
-    }
-
-    /// Records that a running node may have to redirect calls, which the earlier release does not do.
-    pub(in crate::lifetime) fn on_out_of_service(&mut self, node: u64, now: Instant) {
-        if self.outdated.contains(&node) {
-            self.begin_outage(now, format!("n{node} is out of service, and runs the earlier release"));
-        }
-    }
-
-    pub(in crate::lifetime) fn on_upgrade(&mut self, node: u64) {
-        self.outdated.remove(&node);
     }
 
     /// Returns the cause of the outage, if there is one.
@@ -116,13 +101,13 @@ mod tests {
     }
 
     /// Three voters and the learner 4.
-    fn majority(outdated: &[u64]) -> Disruptions {
-        Disruptions::new(&[1, 2, 3, 4], [1, 2, 3].into(), 1, outdated)
+    fn majority() -> Disruptions {
+        Disruptions::new(&[1, 2, 3, 4], [1, 2, 3].into(), 1)
     }
 
     #[test]
     fn a_tolerated_kill_excuses_only_requests_in_flight() {
-        let mut disruptions = majority(&[]);
+        let mut disruptions = majority();
         disruptions.on_kill(1, at(10)..=at(11));
 
         let excused = [(8, 9), (9, 10), (9, 20), (11, 12), (12, 13)]
@@ -132,7 +117,7 @@ mod tests {
 
     #[test]
     fn an_outage_begins_when_more_voters_fail_together_than_are_tolerated() {
-        let mut disruptions = majority(&[]);
+        let mut disruptions = majority();
         disruptions.on_failure(1, at(1));
         disruptions.on_votes(&[1]);
         disruptions.on_failure(2, at(2));
@@ -148,36 +133,22 @@ mod tests {
 
     #[test]
     fn a_removal_is_an_outage_only_if_it_leaves_no_endpoint() {
-        let mut disruptions = majority(&[]);
+        let mut disruptions = majority();
         disruptions.on_failure(1, at(1));
         disruptions.on_removal(2, at(2));
         disruptions.on_failure(2, at(3));
         assert_eq!(disruptions.outage(), None);
 
-        let mut single = Disruptions::new(&[1], [1].into(), 0, &[]);
+        let mut single = Disruptions::new(&[1], [1].into(), 0);
         single.on_removal(1, at(1));
         assert!(single.outage().is_some());
-    }
-
-    #[test]
-    fn the_earlier_release_is_excused_only_while_one_of_its_replicas_is_out_of_service() {
-        let mut disruptions = majority(&[1, 2, 5]);
-        disruptions.on_failure(1, at(1));
-        disruptions.on_upgrade(1);
-        for node in [1, 3, 5] {
-            disruptions.on_out_of_service(node, at(2));
-        }
-        assert_eq!(disruptions.outage(), None);
-
-        disruptions.on_removal(2, at(3));
-        assert!(disruptions.outage().is_some());
     }
 
     #[test]
     fn an_outage_excuses_the_end_of_a_watch_but_no_gap() {
         let written = BTreeSet::from([5, 6, 7, 8]);
         let watched = BTreeSet::from([4, 5, 7]);
-        let mut disruptions = majority(&[]);
+        let mut disruptions = majority();
         disruptions.on_kill(1, at(1)..=at(1));
         assert_eq!(disruptions.find_lost_events(&written, &watched), [6, 8]);
 

@@ -9,12 +9,10 @@ mod disruptions;
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::time::Instant;
 
 use anyhow::Context;
 use testkit::Process;
 
-use super::command::CommandLine;
 use super::deployment::CLUSTER;
 use super::writer::Access;
 use super::{DrillResult, Lifetime};
@@ -86,7 +84,6 @@ impl Lifetime {
             &self.intent.replicas(KUBERNETES),
             keyspace.context("the verdict lacks a keyspace")?.voting.clone(),
             verdict.tolerated(KUBERNETES, Domain::Node),
-            &self.deployment.outdated(),
         );
         self.resume_application().await
     }
@@ -179,16 +176,5 @@ impl Lifetime {
         application.clients = Some(Clients::start(&application.api, &self.history));
         self.application = Some(application);
         Ok(())
-    }
-
-    /// Records the replicas that a command takes from the application's keyspace, if it places that keyspace.
-    pub(super) fn record_placement(&mut self, line: &CommandLine) {
-        if line.words() != ["keyspace", "place", KUBERNETES] || !line.has("--regions") {
-            return;
-        }
-        let staying = self.intent.select(&line.values("--regions"));
-        for node in self.intent.present().into_iter().filter(|it| !staying.contains(it)) {
-            self.deployment.disruptions.on_out_of_service(node, Instant::now());
-        }
     }
 }

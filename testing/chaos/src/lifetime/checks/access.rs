@@ -83,10 +83,6 @@ impl Lifetime {
 
     /// Checks that the members have loaded the directory's certificates, and that those have no retired CA.
     async fn check_certificates(&self) -> CheckResult {
-        // The earlier release cannot tell.
-        if !self.deployment.outdated().is_empty() {
-            return Ok(());
-        }
         let report = self.query(&format!("certs status --dir {CLUSTER}")).await?.json();
         for node in self.intent.present() {
             let mut entries = report["nodes"].as_array().into_iter().flatten();

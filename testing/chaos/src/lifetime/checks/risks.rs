@@ -68,11 +68,6 @@ impl Lifetime {
         let is_listed = |name: &String, number| keyspaces.iter().any(|it| it.name == *name && it.number == number);
         self.risk_oracles.retain(|name, (number, _)| is_listed(name, *number));
 
-        // The nodes of the earlier release name only some risks.
-        if !self.deployment.outdated().is_empty() {
-            self.risk_oracles.clear();
-        }
-
         let mut configurations = Vec::new();
         for keyspace in keyspaces.iter().filter(|keyspace| keyspace.deleted.is_none()) {
             configurations.push((keyspace, self.fetch_configuration(keyspace).await?));

@@ -113,7 +113,7 @@ impl Lifetime {
         let name = self.pick_keyspace();
         let limit = match self.random.below(6) {
             0 => "--none".to_owned(),
-            1 | 2 if self.deployment.outdated().is_empty() => format!("--size-limit {}", self.random.below(3) << 30),
+            1 | 2 => format!("--size-limit {}", self.random.below(3) << 30),
             _ => format!("--writes {}", self.random.between(500, 5000)),
         };
         self.require(&format!("keyspace limit {name} {limit}"))

@@ -45,7 +45,6 @@ impl Lifetime {
             self.stop_node(node).await?;
             if upgrade {
                 self.deployment.machine(node).member.binary = self.deployment.synod.clone();
-                self.deployment.disruptions.on_upgrade(node);
             }
             self.deployment.start(node, None)?;
             self.await_votes().await?;
