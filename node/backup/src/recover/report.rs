@@ -268,7 +268,6 @@ fn describe_payload(payload: &bytes::Bytes) -> String {
         Ok(LogCommand::Policy(_)) => "a change of the size limit or the client CA requirement",
         Ok(LogCommand::Access(_)) => "a change of admin tokens or revoked certificates",
         Ok(LogCommand::Recovery(_)) => "a recovery",
-        Ok(_) => "an administrative command",
         Err(error) => return error.to_string(),
     };
     description.to_owned()
