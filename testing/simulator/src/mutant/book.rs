@@ -44,7 +44,8 @@ nothing (L13). Most examples have a window of one slot. Here B leads and gets x 
 ";
 
 const READING_GUIDE: &str = "\
-C is in both quorums, and tells A of x. So A proposes x again in slot 2, where it would otherwise put a no-op. This needs every rule below.
+C is in both quorums, and tells A of x. So A proposes x again in slot 2, where it would otherwise put a no-op. \
+This needs every rule below.
 
 ## How to read this page
 
@@ -59,7 +60,8 @@ for mutants that have no such scenario. `simulate explain NAME` prints each diag
 
 Terms used in the rules: Q1 and Q2 are quorums of phase 1 and of phase 2. `c`, the chosen prefix, is the slot up to which a node knows all chosen values; a \
 value learned *above a gap* lies beyond the first slot that it does not know. `α`, the window, is the number of slots above `c` on which a leader may work at once. The horizon is \
-`α` above the last slot in which phase 1 found a vote. Chosen slots are applied to the state machine in order; when that is \
+`α` above the last slot in which phase 1 found a vote. \
+Chosen slots are applied to the state machine in order; when that is \
 durable everywhere the slots are trimmed, that is, removed from the journals. An incarnation is the number of a node's disk, an epoch the number of a configuration.
 
 ";

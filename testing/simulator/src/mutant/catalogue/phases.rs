@@ -177,9 +177,10 @@ heard. It must ask about all slots above the prefix that it knows to be chosen."
             name: "hole-filled",
             title: "Commands in holes",
             change: "A new leader fills a slot for which no vote was reported with a waiting command instead of a no-op.",
-            outcome: "Agreement holds: where a whole phase-1 quorum reports no vote, nothing was chosen in a lower ballot, \
-and any value is allowed. But L13 needs the no-ops. Without them, a leader answers clients while a later slot may \
-still get the command of an earlier leader. (The checker of that rule is left out here.)",
+            outcome: "Agreement holds: where a whole phase-1 quorum reports no vote, nothing was chosen \
+in a lower ballot, and any value is allowed. But L13 needs the no-ops. Without them, a leader answers clients \
+while a later slot may still get the command of an earlier leader. \
+(The checker of that rule is left out here.)",
             expected: Survives(&[LateWrites]),
         },
         CatalogueEntry {
