@@ -38,7 +38,8 @@ async def puts(node: CountedNode, client: Client) -> AsyncIterator[Request]:
 
 @contextlib.asynccontextmanager
 async def puts_with_top(node: CountedNode, client: Client) -> AsyncIterator[Request]:
-    command = [node.arguments.synod, "top", "--duration=1h", "--timeout=1m", f"--endpoints={node.hosts[0]}:{node.pages[0]}"]
+    endpoint = f"{node.hosts[0]}:{node.pages[0]}"
+    command = [node.arguments.synod, "top", "--duration=1h", "--timeout=1m", f"--endpoints={endpoint}"]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as top:
         try:
             async with puts(node, client) as request:

@@ -156,4 +156,3 @@ pub(crate) fn predictions_json(predictions: &[LatencyPrediction]) -> Value {
     });
     Value::Array(entries.collect())
 }
-
