@@ -1,12 +1,6 @@
 //! A background thread that stops when its handle is dropped.
 
 use std::io;
-#[cfg(target_os = "linux")]
-use std::os::unix::process::ExitStatusExt;
-#[cfg(target_os = "linux")]
-use std::process::Command;
-#[cfg(target_os = "linux")]
-use std::sync::LazyLock;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
@@ -55,28 +49,10 @@ const LOW_PRIORITY_NICE: i32 = 15;
 pub fn lower_thread_priority() {
     // Linux only: on other systems, the priority would apply to the whole process.
     #[cfg(target_os = "linux")]
-    if *CAN_SET_PRIORITY && let Err(error) = rustix::process::setpriority_process(None, LOW_PRIORITY_NICE) {
+    if let Err(error) = rustix::process::setpriority_process(None, LOW_PRIORITY_NICE) {
         warn!(%error, "failed to lower thread priority");
     }
 }
-
-/// Whether the process may change thread priorities. The systemd unit of release 0.1.0 has a system call filter that
-/// kills any process that attempts this. If a filter is active, the call is therefore tested in a child process first.
-#[cfg(target_os = "linux")]
-static CAN_SET_PRIORITY: LazyLock<bool> = LazyLock::new(|| {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let has_filter = status
-        .lines()
-        .any(|line| line.strip_prefix("Seccomp:").is_some_and(|mode| mode.trim() == "2"));
-    let tried = has_filter.then(|| Command::new("nice").arg("true").status());
-    let was_ended = matches!(tried, Some(Ok(status)) if status.signal().is_some());
-    if was_ended {
-        warn!(
-            "the system call filter forbids setpriority, so background work may delay clients: install the current systemd unit"
-        );
-    }
-    !was_ended
-});
 
 impl Drop for Worker {
     fn drop(&mut self) {
