@@ -61,6 +61,7 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
     let before = Transition::predict(subject, row, subject.cluster);
     let after = Transition::predict(subject, row, &change.next);
 
+    assessment.warn_of_replacements(subject, row, &change.next);
     if after.error.is_some() {
         assessment.warn_of_pending_steps(subject, row, &change.next);
     }
@@ -238,6 +239,7 @@ pub(super) fn assess_placement(subject: &Subject<'_>, rule: &PlacementRule, asse
     });
 
     let transition = Transition::predict(subject, &row, subject.cluster);
+    assessment.warn_of_replacements(subject, &row, subject.cluster);
     if transition.error.is_some() || subject.log.is_sealed {
         assessment.warn_of_pending_steps(subject, &row, subject.cluster);
     }

@@ -76,6 +76,7 @@ fn warn_of_following(subject: &Subject<'_>, change: &Reconfiguration, assessment
         ..*subject
     };
     assessment.warn_of_pending_steps(&changed, row, subject.cluster);
+    assessment.warn_of_replacements(&changed, row, subject.cluster);
 
     let changes_system =
         change.next.spec() != subject.present.spec() || log.goal.is_none() != subject.log.goal.is_none();

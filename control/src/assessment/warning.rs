@@ -5,6 +5,7 @@ use quorum::{Configuration, NodeId, Phase, QuorumSystem, SystemSpec};
 use storage::machine::Keyspace;
 
 use super::following::Transition;
+use super::reconfiguration::adopt_current_region;
 use super::tolerance::{remaining_risks, risks_of_new_keyspace};
 use super::{AddedRisk, Assessment, FollowError, Problem, Risk, Subject};
 use crate::fatal_failures::{Effect, fatal_units};
@@ -81,7 +82,7 @@ impl Assessment {
             self.warn_of_fragile_system(name, [present, transition.end()]);
         }
 
-        // S6: a keyspace that cannot follow still adopts the labels of a node whose disk is replaced.
+        // A keyspace that cannot follow adopts the new labels as soon as it can.
         if transition.error.is_some()
             && let Some(relabeled) = with_labels_of(cluster, present)
         {
@@ -95,6 +96,27 @@ impl Assessment {
             let transition = Transition::predict(&without_goal, row, cluster);
             for AddedRisk { description, risk, .. } in remaining_risks(present, transition.end(), &[]) {
                 self.warn(name, Some(risk), format!("once the goal ends, {description}"));
+            }
+        }
+    }
+
+    /// M17: warns of the step that only replaces disks, in which a member that the keyspace lists outside its placement
+    /// gets its labels from `cluster` (S6) while all other voters stay as they are. A node may request that step by
+    /// itself, so the warning belongs to the change that makes it possible.
+    pub(super) fn warn_of_replacements(&mut self, subject: &Subject<'_>, row: &Keyspace, cluster: &Configuration) {
+        // Only the units within the placement gain voters, so the worst case is that all these disks are replaced.
+        let mut proposal = subject.present.proposal().clone();
+        for member in &mut proposal.members {
+            adopt_current_region(member, cluster, |region| row.allows(region));
+        }
+
+        if proposal.members != subject.present.members()
+            && let Ok(replaced) = Configuration::new(proposal)
+        {
+            for AddedRisk { description, risk, .. } in remaining_risks(subject.present, &replaced, &[]) {
+                let description =
+                    format!("if a disk is replaced before the keyspace has its new labels, {description}");
+                self.warn(subject.name(), Some(risk), description);
             }
         }
     }

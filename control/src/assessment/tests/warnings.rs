@@ -164,6 +164,44 @@ fn a_new_label_names_its_risks_in_a_keyspace_that_cannot_follow() {
 }
 
 #[test]
+fn the_change_that_lets_a_new_disk_get_other_labels_names_the_risk_of_that_step() {
+    // The keyspace has yet to drop the vote of node 1, so a new disk of node 2 would be the second voter in its zone.
+    let lagging = || {
+        Cluster::new("abcd")
+            .with_orders("abcd")
+            .after(set_role(1, Role::Learner))
+    };
+    let relabel = || {
+        update(2, |member| {
+            (member.region, member.zone) = ("a".to_owned(), "z1".to_owned())
+        })
+    };
+    let assert_warns = |assessment: Assessment| {
+        assert_eq!(
+            (summary(&assessment).as_str(), warnings(&assessment).as_str()),
+            ("", "orders one-zone-stops")
+        );
+        assert!(assessment.warnings[0].description.starts_with("if a disk is replaced "));
+    };
+
+    assert_warns(place_orders(&lagging().after(relabel()), "acd"));
+    assert_eq!(warnings(&place_orders(&lagging().after(relabel()), "abcd")), "");
+
+    let mut moving = lagging();
+    let row = moving.0.keyspaces[0].row.as_mut().expect("a keyspace");
+    row.set_placement(rule("acd"));
+    assert_warns(moving.assess(relabel()));
+
+    let moving = moving.after(relabel());
+    let present = &moving.0.keyspaces[0].configurations[0];
+    let next = present.followed_by(present.proposal().clone()).expect("valid");
+    assert_warns(assess(&moving.0, &Change::reconfigure("orders", next)));
+
+    // The warning does not prevent the repair.
+    assert_warns(moving.down(2).assess(replace(2)));
+}
+
+#[test]
 fn the_leader_does_not_check_a_second_zone_that_can_lose_writes() {
     let join_zones = |first: u64| update(first + 1, move |member| member.zone = format!("z{first}"));
     let cluster = Cluster::new("aaaa").after(set_system("counts 3/2"));
