@@ -43,14 +43,16 @@ pub enum KeyFileError {
     NoKey,
 }
 
-/// Reads a file with public or private keys.
+/// Reads a file with public or private keys. Keys are ASCII, so no decoding is needed. Decoding would hide a key that
+/// a shell has appended in another encoding than the file's.
 pub fn read_key_file(path: &Path) -> Result<String, KeyFileError> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes));
     if read.map_err(KeyFileError::Io)? as u64 == MAX_FILE_BYTES {
         return Err(KeyFileError::TooLarge);
     }
-    Ok(formats::text::decode_lossy(&bytes).into_owned())
+    bytes.retain(|byte| *byte != 0);
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 impl Identities {

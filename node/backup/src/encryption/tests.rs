@@ -59,7 +59,7 @@ fn damage_is_never_reported_as_a_wrong_key() {
 #[test]
 fn key_files_are_read_as_editors_and_shells_save_them() {
     let (key, file) = (KeyPair::generate(), tempfile::NamedTempFile::new().unwrap());
-    let variants = |text: &str| -> [Vec<u8>; 7] {
+    let variants = |text: &str| -> [Vec<u8>; 8] {
         let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
         [
             windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
@@ -69,6 +69,7 @@ fn key_files_are_read_as_editors_and_shells_save_them() {
             format!("  \"{}\" ", text.trim()).into(),
             text.repeat(2).into(),
             [b"# Schl\xfcssel\n", text.as_bytes()].concat(),
+            [b"\xff\xfe#\0\n\0", text.as_bytes()].concat(),
         ]
     };
     let read = |bytes| {
