@@ -6,6 +6,14 @@ use quorum::{Incarnation, NodeId};
 use super::*;
 use crate::journal::{JournalMetrics, WriteQueue, WriterHooks, writer};
 
+/// Returns settings with which RocksDB holds every entry, as it does for batches of small values.
+fn without_value_log() -> JournalSettings {
+    JournalSettings {
+        large_value_bytes: usize::MAX,
+        ..JournalSettings::default()
+    }
+}
+
 fn fresh_engine(dir: &Path) -> RocksEngine {
     let identity = Identity {
         cluster: "test".to_owned(),
@@ -14,7 +22,7 @@ fn fresh_engine(dir: &Path) -> RocksEngine {
         incarnation: Incarnation(1),
     };
     RocksEngine::create(dir, &identity, Slot::ZERO).expect("an empty directory");
-    RocksEngine::open(dir, &identity, JournalSettings::default(), None).expect("a fresh journal")
+    RocksEngine::open(dir, &identity, without_value_log(), None).expect("a fresh journal")
 }
 
 fn learned_entry(sequence: u64, bytes: usize) -> JournalEntry {
@@ -32,7 +40,7 @@ fn learned_entry(sequence: u64, bytes: usize) -> JournalEntry {
 fn reopen(engine: RocksEngine, dir: &Path) -> RocksEngine {
     let identity = engine.identity.clone();
     drop(engine);
-    RocksEngine::open(dir, &identity, JournalSettings::default(), None).expect("a journal")
+    RocksEngine::open(dir, &identity, without_value_log(), None).expect("a journal")
 }
 
 fn append(engine: &RocksEngine, slots: std::ops::RangeInclusive<u64>, bytes: usize) {
@@ -80,7 +88,7 @@ fn a_trim_during_a_flush_frees_the_disk_without_further_writes() {
 fn the_memtable_fits_into_half_of_the_disk_reserve() {
     let dir = tempfile::tempdir().expect("a directory");
     let identity = fresh_engine(dir.path()).identity;
-    let default = JournalSettings::default();
+    let default = without_value_log();
     let engine = RocksEngine::open(dir.path(), &identity, default.within_reserve(32 << 20), None).expect("a journal");
     for commit in 0..30 {
         append(&engine, commit * 1000 + 1..=(commit + 1) * 1000, 1 << 10);
