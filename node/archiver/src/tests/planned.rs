@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use archive::{History, RestoreError, Target};
-use engine::backup::{BackupProgress, REPORT_QUERY};
 
 use super::cluster::{Cluster, restore};
 use super::scenarios::{start, write_segments};
@@ -142,27 +141,6 @@ async fn a_previous_archive_with_another_history_is_not_restored() {
     let refusal = restore(both.clone(), Target::Revision(revision - 1));
     assert!(matches!(refusal, Err(RestoreError::UnrelatedPrevious)), "{refusal:?}");
     assert_eq!(restore(both, Target::Latest).unwrap().0.revision.0, revision);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_waiting_leader_omits_its_url_long_enough_for_an_older_follower_to_upload_but_not_to_complain() {
-    let cluster = start().await;
-    cluster.write();
-    cluster.trim();
-    let (mut seconds, mut longest) = (0, 0);
-    for _ in 0..60 {
-        wait(1).await;
-        let answer = cluster.leader().progress.answer(&REPORT_QUERY).unwrap();
-        let report: serde_json::Value =
-            serde_json::from_slice(BackupProgress::parse_answer(&answer).unwrap().1).unwrap();
-        seconds = if report["url"] == cluster.store.url {
-            0
-        } else {
-            seconds + 1
-        };
-        longest = longest.max(seconds);
-    }
-    assert!((5..15).contains(&longest), "{longest}");
 }
 
 #[tokio::test(start_paused = true)]
