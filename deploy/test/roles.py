@@ -23,7 +23,7 @@ from helm import CHART, Object, template
 WITHOUT_TOKEN = {name: value for name, value in ADMIN.items() if name.startswith("ETCDCTL_")}
 ENDPOINTS = [f"--endpoints={HOST.format(index)}:{HTTP}" for index in range(3)]
 OPERATOR_COMMANDS = [
-    ["keyspace", "create", "tenant", "--home=near", *RISKS],
+    ["keyspace", "create", "tenant", "--home=near", "--no-auth", *RISKS],
     ["quorum", "apply", "--keyspace", "tenant", "--system=counts 3/2", "--wait=20s", *RISKS],
     ["keyspace", "move", "tenant", "--home=far"],
     ["keyspace", "goal", "tenant", "--survive=zone", *RISKS],
