@@ -56,8 +56,10 @@ def backup_faults(cluster: Cluster) -> Iterator[str]:
         yield "the backup job mounts another Secret than backup.tokenSecret"
     line = " ".join(flag for flag in pod["initContainers"][0]["args"] if not flag.startswith("--endpoints=")).replace("=/backups", "=backups")
     Path("backups").mkdir()
-    for role, wanted in (("viewer", set()), ("maintainer", set()), ("backup", {"default", "near"})):
-        done = cluster.run([*line.replace("/etc/synod/operators/token", f"{role}.token").split(), *ENDPOINTS], WITHOUT_TOKEN)
+    # The job fails unless it reaches every keyspace, and only the fourth node has `far`.
+    endpoints = [*ENDPOINTS, f"--endpoints={HOST.format(3)}:{HTTP}"]
+    for role, wanted in (("viewer", set()), ("maintainer", set()), ("backup", {"default", "near", "far"})):
+        done = cluster.run([*line.replace("/etc/synod/operators/token", f"{role}.token").split(), *endpoints], WITHOUT_TOKEN)
         if (done.returncode == 0) != bool(wanted) or {file.parent.name for file in Path("backups").glob("*/*")} != wanted:
             yield f"the backup job as {role}: {done.stdout}{done.stderr}"
 
