@@ -30,6 +30,7 @@
 //! | [`verdict`] | whether every keyspace works, and which failures all of them survive |
 //! | [`links`] | which links between running nodes have failed, and which quorums can still form |
 //! | [`view`] | what a node knows about all logs |
+//! | [`write_path`] | how long a write should take, and why one was slow |
 //! | [`abstention`], [`vote_check`] | which members vote now |
 
 pub mod abstention;
@@ -62,3 +63,4 @@ mod test_clusters;
 pub mod verdict;
 pub mod view;
 pub mod vote_check;
+pub mod write_path;

@@ -21,6 +21,7 @@
 //! | [`memory`] | sizes and enforces the memory budget that all keyspaces share |
 //! | [`capacity`] | checks the disk space of all members before bulk writes |
 //! | [`slow_node`] | detects that this node is much slower than its peers |
+//! | [`slow_writes`] | records the path of each write, and keeps the explanations of the slow ones |
 //! | [`slow_requests`], [`trace_parent`] | logs slow requests with a breakdown of their time, and their client's trace |
 //! | [`usage`], [`client_connection`] | finds the keys that fill a keyspace, and the clients that load it |
 //! | [`metrics`] | all metrics except those of the transport |
@@ -43,6 +44,7 @@ pub mod requests;
 pub mod scrub;
 pub mod slow_node;
 pub mod slow_requests;
+pub mod slow_writes;
 pub mod snapshots;
 pub mod steady_clock;
 pub mod throttle;

@@ -13,6 +13,7 @@ use engine::driver::{NodePeers, UnmeasuredBytes};
 use engine::metrics::{MaintenanceMetrics, RenewalMetrics};
 use engine::peer_versions::PeerVersions;
 use engine::requests::RequestHandle;
+use engine::slow_writes::SlowWrites;
 use paxos::MemberId;
 use prometheus::Registry;
 use quorum::NodeId;
@@ -119,6 +120,7 @@ impl Node {
             unmeasured_bytes: UnmeasuredBytes::default(),
             transport: transport.clone(),
             peers: NodePeers::default(),
+            slow_writes: SlowWrites::default(),
             peer_versions: PeerVersions::load(&settings.data_dir),
             frame_router,
             pools: BackgroundPools::start()?,

@@ -8,6 +8,7 @@ use base::clock::Clock;
 use engine::comparison::HashResources;
 use engine::driver::{NodePeers, UnmeasuredBytes};
 use engine::peer_versions::PeerVersions;
+use engine::slow_writes::SlowWrites;
 use quorum::NodeId;
 use storage::memory::MemoryBudget;
 use tokio::sync::{Semaphore, watch};
@@ -29,6 +30,8 @@ pub struct NodeParts {
     pub transport: Transport,
     /// The peers of all logs.
     pub peers: NodePeers,
+    /// The explanations of the slow writes of all logs.
+    pub slow_writes: SlowWrites,
     /// The wire versions of the peers.
     pub peer_versions: PeerVersions,
     /// Routes frames from peers to their logs.
