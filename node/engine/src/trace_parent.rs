@@ -37,6 +37,12 @@ impl TraceParent {
         (version > 0 || fields.next().is_none()).then_some(parent)
     }
 
+    /// Returns whether the caller records this trace.
+    #[must_use]
+    pub fn is_sampled(self) -> bool {
+        self.flags & 1 != 0
+    }
+
     /// Runs `call` with this trace context.
     pub fn scope<F: Future>(self, call: F) -> impl Future<Output = F::Output> {
         CURRENT.scope(self, call)
