@@ -1,8 +1,8 @@
 //! Compares the `is_quorum` of a quorum system with its rules.
 
-use super::error::CheckError;
+use super::error::{CheckError, node_numbers};
 use crate::compiled::CompiledRule;
-use crate::{NodeSet, Phase, QuorumSystem, Rule};
+use crate::{NodeId, NodeSet, Phase, QuorumSystem, Rule};
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -37,6 +37,7 @@ pub(super) fn compare(
     system: &(impl QuorumSystem + ?Sized),
     universe: NodeSet,
     rules: &[Rule; 2],
+    nodes: &[NodeId],
 ) -> Result<Coverage, CheckError> {
     let coverage = if universe.len() <= Coverage::MAX_EXHAUSTIVE_MEMBERS {
         Coverage::Exhaustive
@@ -51,7 +52,7 @@ pub(super) fn compare(
             if is_quorum != rule.is_satisfied(members) {
                 return Err(CheckError::Mismatch {
                     phase,
-                    members,
+                    nodes: node_numbers(members, nodes),
                     is_quorum,
                 });
             }

@@ -1,22 +1,30 @@
 //! The reasons why a cluster cannot run an implementation of a quorum system.
 
 use crate::clause_text::{MAX_CLAUSES, MAX_LEVELS};
-use crate::{NodeId, NodeSet, Phase, RuleError};
+use crate::{NodeId, Phase, RuleError};
+use alloc::vec::Vec;
 use core::fmt;
 
-/// Why [`CheckedSystem::new`](crate::CheckedSystem::new) rejects a quorum system. Members have the indexes that the
-/// implementation uses, displayed as `#0`.
-#[derive(Copy, Clone, Eq, PartialEq, Debug)]
+/// Why [`CheckedSystem::new`](crate::CheckedSystem::new) rejects a quorum system. Members are named by the node
+/// numbers that were passed to it.
+#[derive(Clone, Eq, PartialEq, Debug)]
 #[non_exhaustive]
 pub enum CheckError {
-    /// A member of the universe has no node number, or the number 0.
+    /// A member has no node number, or the number 0.
     MissingNode {
-        /// The member.
+        /// The member's index.
         member: u8,
     },
     /// Two members have the same node number.
     DuplicateNode {
         /// The number.
+        node: NodeId,
+    },
+    /// A rule names a member that is not in the universe.
+    ForeignNode {
+        /// The phase of the rule.
+        phase: Phase,
+        /// The member's node number.
         node: NodeId,
     },
     /// A rule is malformed.
@@ -33,21 +41,21 @@ pub enum CheckError {
         /// The phase in which they disagree.
         phase: Phase,
         /// A set on which they disagree.
-        members: NodeSet,
+        nodes: Vec<NodeId>,
         /// The result of `is_quorum` for that set. The rule has the opposite result.
         is_quorum: bool,
     },
     /// Members of the universe occur in neither rule, which a configuration does not allow for voters.
-    UnusedMembers {
-        /// The members.
-        members: NodeSet,
+    UnusedNodes {
+        /// Their node numbers.
+        nodes: Vec<NodeId>,
     },
     /// The system is unsafe: these two quorums share no member.
     Disjoint {
         /// A phase 1 quorum.
-        phase1: NodeSet,
+        phase1: Vec<NodeId>,
         /// A phase 2 quorum.
-        phase2: NodeSet,
+        phase2: Vec<NodeId>,
     },
     /// The search reached its limit with neither a proof nor a counterexample.
     Unproven {
@@ -58,9 +66,15 @@ pub enum CheckError {
 
 impl fmt::Display for CheckError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            CheckError::MissingNode { member } => write!(f, "member #{member} needs a node number of at least 1"),
+        match self {
+            CheckError::MissingNode { member } => write!(
+                f,
+                "the member with the index {member} needs a node number of at least 1"
+            ),
             CheckError::DuplicateNode { node } => write!(f, "two members have the node number {node}"),
+            CheckError::ForeignNode { phase, node } => {
+                write!(f, "the rule of {phase} names node {node}, which is not in the universe")
+            }
             CheckError::InvalidRule { phase, error } => write!(f, "the rule of {phase} is invalid: {error}"),
             CheckError::TooLarge => write!(
                 f,
@@ -68,25 +82,28 @@ impl fmt::Display for CheckError {
             ),
             CheckError::Mismatch {
                 phase,
-                members,
+                nodes,
                 is_quorum,
             } => {
-                let (accepts, rejects) = if is_quorum {
+                let (accepts, rejects) = if *is_quorum {
                     ("is_quorum", "the rule")
                 } else {
                     ("the rule", "is_quorum")
                 };
-                let members = Members(members);
-                write!(f, "in {phase}, {accepts} accepts {members}, but {rejects} does not")
+                let nodes = Nodes(nodes);
+                write!(
+                    f,
+                    "in {phase}, {accepts} accepts the nodes {nodes}, but {rejects} does not"
+                )
             }
-            CheckError::UnusedMembers { members } => {
-                write!(f, "the members {} occur in neither rule", Members(members))
+            CheckError::UnusedNodes { nodes } => {
+                write!(f, "the nodes {} occur in neither rule", Nodes(nodes))
             }
             CheckError::Disjoint { phase1, phase2 } => write!(
                 f,
                 "phase 1 quorum {} and phase 2 quorum {} are disjoint",
-                Members(phase1),
-                Members(phase2)
+                Nodes(phase1),
+                Nodes(phase2)
             ),
             CheckError::Unproven { examined } => write!(
                 f,
@@ -99,16 +116,18 @@ impl fmt::Display for CheckError {
 
 impl core::error::Error for CheckError {}
 
-/// Displays a set as `{#0, #2}`, so that its indexes are not mistaken for node numbers.
-struct Members(NodeSet);
+/// Returns the node numbers of `members` in ascending order.
+pub(super) fn node_numbers(members: impl IntoIterator<Item = u8>, nodes: &[NodeId]) -> Vec<NodeId> {
+    let mut numbers = Vec::from_iter(members.into_iter().map(|member| nodes[usize::from(member)]));
+    numbers.sort();
+    numbers
+}
 
-impl fmt::Display for Members {
+/// Displays a set as `{1, 3}`.
+struct Nodes<'a>(&'a [NodeId]);
+
+impl fmt::Display for Nodes<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("{")?;
-        for (position, member) in self.0.iter().enumerate() {
-            let comma = if position == 0 { "" } else { ", " };
-            write!(f, "{comma}#{member}")?;
-        }
-        f.write_str("}")
+        f.debug_set().entries(self.0.iter().map(|node| node.0)).finish()
     }
 }

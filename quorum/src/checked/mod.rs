@@ -5,20 +5,26 @@
 //! [`QuorumSystem::is_quorum`] serves as an independent definition that the rule is tested against.
 
 mod comparison;
+mod equivalence;
 mod error;
+mod flatten;
 
+use crate::rule::total_weight;
 use crate::validity::{Intersection, ProofMethod, intersection};
 use crate::{Clause, Count, NodeId, NodeSet, Phase, QuorumSystem, Rule, RuleError, SystemSpec};
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::fmt;
+use equivalence::are_equivalent;
+use error::node_numbers;
+use flatten::flatten;
 
 pub use comparison::Coverage;
 pub use error::CheckError;
 
 /// A quorum system whose quorums are proved to intersect, and that is small enough for a node to accept.
 ///
-/// `Display` writes the expression for `synod quorum apply --system`.
+/// `Display` writes the expression for `synod quorum apply --system`, without lists that have no effect.
 #[derive(Clone, Eq, PartialEq, Debug)]
 pub struct CheckedSystem {
     spec: SystemSpec,
@@ -51,21 +57,31 @@ impl CheckedSystem {
         let universe = system.universe();
         let members = sorted_by_node(universe, nodes)?;
 
-        let rule = |phase| valid_rule(system, universe, phase);
+        let rule = |phase| valid_rule(system, universe, phase, nodes);
         let rules = [rule(Phase::One)?, rule(Phase::Two)?];
-        let spec = to_spec(&rules, nodes)?;
-        let coverage = comparison::compare(system, universe, &rules)?;
+        let short = shortened(&rules);
+        let spec = to_spec(&short, nodes)?;
+        let coverage = comparison::compare(system, universe, &rules, nodes)?;
 
         let unused = universe.minus(rules[0].leaves() | rules[1].leaves());
         if !unused.is_empty() {
-            return Err(CheckError::UnusedMembers { members: unused });
+            let nodes = node_numbers(unused, nodes);
+            return Err(CheckError::UnusedNodes { nodes });
         }
 
-        let proof = prove_intersection(&rules, &members)?;
+        let (spec, proof) = match prove_intersection(&short, &members, nodes) {
+            // The proof matches the lists of one phase with those of the other, so it may need the removed ones.
+            Err(CheckError::Unproven { .. }) if short != rules => {
+                let proof = prove_intersection(&rules, &members, nodes)?;
+                (to_spec(&rules, nodes)?, proof)
+            }
+            result => (spec, result?),
+        };
         Ok(CheckedSystem { spec, proof, coverage })
     }
 
-    /// Returns the system for a [`Proposal`](crate::Proposal). It omits phase 1 if that is the dual of phase 2.
+    /// Returns the system for a [`Proposal`](crate::Proposal). It omits phase 1 if that is proved to have the
+    /// quorums of the dual of phase 2.
     #[must_use]
     pub fn spec(&self) -> &SystemSpec {
         &self.spec
@@ -106,13 +122,33 @@ fn sorted_by_node(universe: NodeSet, nodes: &[NodeId]) -> Result<Vec<u8>, CheckE
     }
 }
 
-fn valid_rule(system: &(impl QuorumSystem + ?Sized), universe: NodeSet, phase: Phase) -> Result<Rule, CheckError> {
+fn valid_rule(
+    system: &(impl QuorumSystem + ?Sized),
+    universe: NodeSet,
+    phase: Phase,
+    nodes: &[NodeId],
+) -> Result<Rule, CheckError> {
     let rule = system.rule(phase);
     match rule.check(universe) {
         Ok(()) => Ok(rule.into_owned()),
         // The limits of an expression are lower than those of a rule.
         Err(RuleError::TooLarge) => Err(CheckError::TooLarge),
+        Err(RuleError::Foreign(member)) => Err(match nodes.get(usize::from(member)) {
+            Some(node) => CheckError::ForeignNode { phase, node: *node },
+            None => CheckError::MissingNode { member },
+        }),
         Err(error) => Err(CheckError::InvalidRule { phase, error }),
+    }
+}
+
+/// Returns flattened rules with the same quorums and members. Phase 1 is written as the dual of phase 2 if it can be.
+fn shortened(rules: &[Rule; 2]) -> [Rule; 2] {
+    let [phase1, phase2] = rules.each_ref().map(flatten);
+    let dual = phase2.dual();
+    if phase1.leaves().is_subset(dual.leaves()) && are_equivalent(&phase1, &dual) {
+        [dual, phase2]
+    } else {
+        [phase1, phase2]
     }
 }
 
@@ -131,7 +167,11 @@ fn to_clause(rule: &Rule, nodes: &[NodeId]) -> Clause {
     match rule {
         Rule::Node(member) => Clause::Node(nodes[usize::from(*member)]),
         Rule::Threshold { k, of } => Clause::Of {
-            count: Count::AtLeast(*k),
+            count: if u64::from(*k) == total_weight(of) {
+                Count::All
+            } else {
+                Count::AtLeast(*k)
+            },
             of: Vec::from_iter(of.iter().map(|(weight, rule)| (*weight, to_clause(rule, nodes)))),
         },
     }
@@ -139,13 +179,13 @@ fn to_clause(rule: &Rule, nodes: &[NodeId]) -> Clause {
 
 /// Runs the proof that the nodes will repeat. Whether it ends within its limits depends on the order of the members, so
 /// they are renumbered as in a configuration: `members` is sorted by node number.
-fn prove_intersection(rules: &[Rule; 2], members: &[u8]) -> Result<ProofMethod, CheckError> {
+fn prove_intersection(rules: &[Rule; 2], members: &[u8], nodes: &[NodeId]) -> Result<ProofMethod, CheckError> {
     let mut positions = [0; NodeSet::CAPACITY];
     for (position, member) in (0..).zip(members) {
         positions[usize::from(*member)] = position;
     }
     let renumber = |rule: &Rule| rule.renamed(&|member| positions[usize::from(member)]);
-    let restore = |set: NodeSet| NodeSet::from_iter(set.iter().map(|position| members[usize::from(position)]));
+    let restore = |set: NodeSet| node_numbers(set.iter().map(|position| members[usize::from(position)]), nodes);
 
     let universe = NodeSet::first(members.len() as u8);
     match intersection(universe, &renumber(&rules[0]), &renumber(&rules[1])) {

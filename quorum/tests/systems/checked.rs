@@ -53,6 +53,21 @@ fn any(count: u32, of: u8) -> Rule {
     Rule::at_least(count, (0..of).map(Rule::Node))
 }
 
+/// Returns the node numbers that `Custom::check` gives these members.
+fn numbers(members: NodeSet) -> Vec<NodeId> {
+    Vec::from_iter(members.iter().map(|member| NodeId(u64::from(member) + 1)))
+}
+
+/// A crumbling wall of Peleg and Wool: a quorum is one full row, and one member of each row below it.
+fn wall(widths: &[u8]) -> Rule {
+    let row = |row: usize| {
+        let first: u8 = widths[..row].iter().sum();
+        (first..first + widths[row]).map(Rule::Node)
+    };
+    let below = |full: usize| (full + 1..widths.len()).map(|lower| Rule::any(row(lower)));
+    Rule::any((0..widths.len()).map(|full| Rule::all([Rule::all(row(full))].into_iter().chain(below(full)))))
+}
+
 /// Returns the configuration that a node decodes from the log, for this expression and these voters.
 fn decoded(system: &CheckedSystem, nodes: impl Iterator<Item = NodeId>) -> Configuration {
     let mut text = format!("system = \"{system}\"\n");
@@ -89,6 +104,9 @@ proptest! {
             Ok(checked) => {
                 let running = decoded(&checked, system.universe.iter().map(node));
                 prop_assert_eq!(running.spec(), checked.spec());
+                let is_dual = |set| system.is_phase1_quorum(set) != system.is_phase2_quorum(system.universe.minus(set));
+                let is_derived = subsets.clone().all(is_dual) && system.rules[1].leaves() == system.universe;
+                prop_assert_eq!(!checked.to_string().contains('/'), is_derived, "{}", checked);
                 let index = |member| running.members().iter().position(|it| it.node == node(member));
                 for set in subsets {
                     let acks = NodeSet::from_iter(set.iter().map(|member| index(member).expect("a voter") as u8));
@@ -99,6 +117,8 @@ proptest! {
                 }
             }
             Err(CheckError::Disjoint { phase1, phase2 }) => {
+                let members = |set: Vec<NodeId>| NodeSet::from_iter((0..6).filter(|it| set.contains(&node(*it))));
+                let (phase1, phase2) = (members(phase1), members(phase2));
                 prop_assert!(system.is_phase1_quorum(phase1) && system.is_phase2_quorum(phase2));
                 prop_assert!(phase1.is_disjoint(phase2));
             }
@@ -116,7 +136,7 @@ fn a_difference_on_any_one_set_is_found() {
         system.inverted = Some(members);
         let expected = CheckError::Mismatch {
             phase: Phase::Two,
-            members,
+            nodes: numbers(members),
             is_quorum: members.len() < 2,
         };
         assert_eq!(system.check(), Err(expected));
@@ -140,14 +160,18 @@ fn the_sample_finds_a_missing_row_and_an_additional_quorum() {
         let mut system = Custom::with_dual(rule);
         system.inverted = Some(members);
         let error = system.check().expect_err("they differ");
-        assert!(matches!(error, CheckError::Mismatch { members: found, .. } if found == members));
+        assert!(matches!(error, CheckError::Mismatch { nodes, .. } if nodes == numbers(members)));
     }
 }
 
 #[test]
 fn the_largest_expressions_are_decoded_and_larger_ones_rejected() {
-    let wide = |terms: usize| Rule::any((1..terms).map(|at| Rule::Node(at as u8 % 2)));
-    let deep = |levels: usize| (2..levels).fold(any(1, 2), |rule, _| Rule::any([rule]));
+    let wide = |terms: usize| Rule::at_least(2, (1..terms).map(|at| Rule::Node(at as u8 % 2)));
+    let deep = |levels: usize| {
+        (2..levels).fold(any(1, 2), |rule, _| {
+            Rule::at_least(2, [rule, Rule::Node(0), Rule::Node(1)])
+        })
+    };
     for largest in [wide(1024), deep(16)] {
         let checked = Custom::with_dual(largest).check().expect("within the limits");
         assert_eq!(decoded(&checked, (1..=2).map(NodeId)).spec(), checked.spec());
@@ -156,7 +180,7 @@ fn the_largest_expressions_are_decoded_and_larger_ones_rejected() {
         assert_eq!(Custom::with_dual(rule).check(), Err(CheckError::TooLarge));
     }
     // Both phases count, if both are written.
-    let both = Custom::new(Rule::all([any(2, 2)]), wide(1021));
+    let both = Custom::new(any(3, 3), wide(1021));
     assert_eq!(both.check(), Err(CheckError::TooLarge));
 }
 
@@ -176,10 +200,10 @@ fn malformed_systems_are_rejected() {
         system.universe = NodeSet::first(size);
         system.check()
     };
-    let (phase, error) = (Phase::One, RuleError::Foreign(2));
-    assert_eq!(with_universe(2), Err(CheckError::InvalidRule { phase, error }));
-    let members = NodeSet::single(3);
-    assert_eq!(with_universe(4), Err(CheckError::UnusedMembers { members }));
+    let (phase, node) = (Phase::One, NodeId(3));
+    assert_eq!(with_universe(2), Err(CheckError::ForeignNode { phase, node }));
+    let nodes = vec![NodeId(4)];
+    assert_eq!(with_universe(4), Err(CheckError::UnusedNodes { nodes }));
 
     let (phase, error) = (Phase::Two, RuleError::Zero);
     let accepts_nobody = Custom::new(any(3, 3), any(0, 3));
@@ -189,8 +213,8 @@ fn malformed_systems_are_rejected() {
     let unreachable = Custom::new(any(3, 3), any(4, 3));
     assert_eq!(unreachable.check(), Err(CheckError::InvalidRule { phase, error }));
 
-    let (phase, error) = (Phase::One, RuleError::Foreign(0));
-    assert_eq!(with_universe(0), Err(CheckError::InvalidRule { phase, error }));
+    let (phase, node) = (Phase::One, NodeId(1));
+    assert_eq!(with_universe(0), Err(CheckError::ForeignNode { phase, node }));
 }
 
 #[test]
@@ -218,10 +242,10 @@ fn a_universe_that_changes_does_not_hide_disjoint_quorums() {
     }
 
     let system = Growing(Custom::new(Rule::Node(0), Rule::Node(1)), AtomicBool::new(false));
-    let (phase, error) = (Phase::Two, RuleError::Foreign(1));
+    let (phase, node) = (Phase::Two, NodeId(2));
     assert_eq!(
         CheckedSystem::new(&system, &[1, 2].map(NodeId)),
-        Err(CheckError::InvalidRule { phase, error })
+        Err(CheckError::ForeignNode { phase, node })
     );
 }
 
@@ -240,16 +264,32 @@ fn a_system_that_exhausts_the_proof_is_rejected_and_the_suggested_dual_is_accept
 }
 
 #[test]
-fn errors_name_the_sets() {
-    let disjoint = Custom::new(Rule::Node(0), Rule::all([1, 2].map(Rule::Node))).check();
+fn a_self_dual_wall_is_printed_once_and_without_wrappers() {
+    let check = |widths: &[u8]| Custom::new(wall(widths), wall(widths)).check().expect("a safe system");
+    assert_eq!(
+        check(&[1, 2, 3]).to_string(),
+        "any of (all of (1, any of (2, 3), any of (4, 5, 6)), all of (2, 3, any of (4, 5, 6)), all of (4, 5, 6))"
+    );
+    // With two members in the top row, some sets intersect every quorum without containing one.
+    assert!(check(&[2, 2, 3]).to_string().contains('/'));
+
+    let large = check(&[1, 2, 2, 3, 3, 3, 3, 4, 4, 4, 4, 4, 4, 4, 4]);
+    assert!(!large.to_string().contains('/'), "{large}");
+    assert_eq!(decoded(&large, (1..=49).map(NodeId)).spec(), large.spec());
+}
+
+#[test]
+fn errors_name_the_sets_by_their_node_numbers() {
+    let system = Custom::new(Rule::Node(0), Rule::all([1, 2].map(Rule::Node)));
+    let disjoint = CheckedSystem::new(&system, &[30, 20, 10].map(NodeId));
     assert_eq!(
         disjoint.expect_err("unsafe").to_string(),
-        "phase 1 quorum {#0} and phase 2 quorum {#1, #2} are disjoint"
+        "phase 1 quorum {30} and phase 2 quorum {10, 20} are disjoint"
     );
     let mut system = Custom::with_dual(any(2, 3));
     system.inverted = Some(NodeSet::first(2));
     assert_eq!(
         system.check().expect_err("they differ").to_string(),
-        "in phase 2, the rule accepts {#0, #1}, but is_quorum does not"
+        "in phase 2, the rule accepts the nodes {1, 2}, but is_quorum does not"
     );
 }
