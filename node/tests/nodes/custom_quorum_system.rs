@@ -48,7 +48,9 @@ fn blocks(language: &str) -> Vec<&'static str> {
 
 /// Returns the guide's commands, which run the example, `quorum check`, `demo` and `quorum apply`.
 fn commands() -> [&'static str; 4] {
-    blocks("sh").try_into().expect("the guide has four blocks of commands")
+    // The second block compiles the same example in a new crate, which needs a package registry.
+    let [example, _new_crate, check, demo, apply] = blocks("sh").try_into().expect("five blocks of commands");
+    [example, check, demo, apply]
 }
 
 /// Runs commands in one shell, and returns their output. The guide's `cargo run` runs the example that is already
