@@ -153,6 +153,7 @@ impl ServiceBuilder {
             settings: Some(Arc::new(SettingsSurvey::new(settings, self.logs.caller.clone()))),
             address_warning: AddressWarning::default(),
             initial_goal_error: Arc::default(),
+            journal_syncs: Arc::default(),
             observer: Observer::new(
                 self.logs.caller.clone(),
                 self.logs.zone_reports.clone(),

@@ -252,7 +252,7 @@ impl Driver {
             node,
             heartbeat_interval: self.publisher.settings.heartbeat_interval(),
         }));
-        self.metrics.update(&status);
+        self.metrics.update(&status, self.replica.configuration());
         self.throttle.limit_writes(status.write_limit);
 
         // The difference changes all the time, so the receiver wakes only when it becomes known or unknown.

@@ -4,9 +4,11 @@ use parking_lot::Mutex;
 use paxos::effect::{Record, Write};
 use paxos::{Ballot, Event, Time};
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
+use quorum::{Configuration, Epoch};
 use status::{NodeStatus, Role};
 
 use super::commits::{CommitRecord, CommitTracker};
+use super::late_voters::LateVoters;
 use super::local_reads::LocalReadMetrics;
 use super::{counters, gauge, gauges, geo_histograms, registered};
 
@@ -19,6 +21,9 @@ pub struct ConsensusMetrics {
     phase2: Histogram,
     slots_in_flight: Histogram,
     quorum_wait: prometheus::CounterVec,
+    late_voters: LateVoters,
+    /// The configuration whose members and regions have series.
+    epoch: Mutex<Option<Epoch>>,
     elections: IntCounter,
     hand_offs: IntCounter,
     events: IntCounterVec,
@@ -75,6 +80,8 @@ impl ConsensusMetrics {
             phase2: phases.with_label_values(&["2"]),
             slots_in_flight: registered(registry, Histogram::with_opts(slots.buckets(SLOT_BUCKETS.to_vec()))),
             quorum_wait: registered(registry, prometheus::CounterVec::new(wait, &["phase", "last_region"])),
+            late_voters: LateVoters::new(registry),
+            epoch: Mutex::default(),
             elections: changes.with_label_values(&["election"]),
             hand_offs: changes.with_label_values(&["handoff"]),
             reluctance: gauge(
@@ -132,6 +139,7 @@ impl ConsensusMetrics {
                     voters: *voters,
                 });
                 self.phase2.observe(seconds);
+                self.late_voters.record(took, *voters, *last);
                 self.quorum_wait
                     .with_label_values(&["2", region(*last)])
                     .inc_by(seconds);
@@ -188,8 +196,15 @@ impl ConsensusMetrics {
         self.events.with_label_values(&[name]).inc();
     }
 
-    /// Updates the metrics from the node's own status.
-    pub fn update(&self, status: &NodeStatus) {
+    /// Updates the metrics from the node's own status, and the configuration in force.
+    pub fn update(&self, status: &NodeStatus, configuration: &Configuration) {
+        // Members and regions come and go, so their series start again with each configuration.
+        if self.epoch.lock().replace(configuration.epoch()) != Some(configuration.epoch()) {
+            self.quorum_wait.reset();
+            self.late_voters.set_members(configuration);
+        }
+        self.late_voters.update(status, configuration);
+
         let leads = status.role == Role::Leader;
         self.reluctance
             .set(if leads { i64::from(status.reluctance) } else { 0 });

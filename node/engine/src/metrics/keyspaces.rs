@@ -3,10 +3,14 @@
 //! Each keyspace has its own endpoint with all its metrics (`/keyspaces/NAME/metrics`). Prometheus scrapes the node's
 //! endpoint, which must stay small. So that endpoint has the metrics that alerts use for every keyspace, and those that
 //! only dashboards use for the first [`MAX_DETAILED_KEYSPACES`]. That limit also applies to requests, proposals and
-//! latency, which have the most series, so their alerts cover only those keyspaces.
+//! their latency, which have the most series, so their alerts cover only those keyspaces.
+//!
+//! Commits and fsyncs are timed for every keyspace, with few series: only a keyspace's leader exports its commits, and
+//! the fsyncs of all keyspaces are added to those of `default`.
 
 use prometheus::proto::{Metric, MetricFamily, MetricType};
 
+use super::JournalSyncSum;
 use super::sums::{family, gauge_of, sum_by_labels};
 
 /// The number of keyspaces for which the node's `/metrics` has more than the metrics that alerts use.
@@ -49,6 +53,14 @@ const ALERT_FAMILIES: [&str; 32] = [
     "synod_store_size_bytes",
 ];
 
+/// The metric families about commits. They are exported for every keyspace, but only by its leader and for phase 2.
+const COMMIT_FAMILIES: [&str; 4] = [
+    "synod_phase_duration_seconds",
+    "synod_quorum_late_total",
+    "synod_quorum_round_trip_seconds",
+    "synod_quorum_wait_seconds_total",
+];
+
 /// The metric families that are exported only for the first [`MAX_DETAILED_KEYSPACES`]. Each comes with the labels that
 /// are removed by summing its series.
 const DETAIL_FAMILIES: [(&str, &[&str]); 13] = [
@@ -69,22 +81,33 @@ const DETAIL_FAMILIES: [(&str, &[&str]); 13] = [
 
 /// Adds the metrics of `keyspaces` to `page`, which contains the metrics of `default`. A keyspace's metrics are `None`
 /// if this node should serve the keyspace but does not.
-pub fn add(page: &mut Vec<MetricFamily>, keyspaces: impl Iterator<Item = (String, Option<Vec<MetricFamily>>)>) {
+pub fn add(
+    page: &mut Vec<MetricFamily>,
+    keyspaces: impl Iterator<Item = (String, Option<Vec<MetricFamily>>)>,
+    syncs: &mut JournalSyncSum,
+) {
     page.sort_by(|one, other| one.name().cmp(other.name()));
     let mut served = Vec::new();
     for (index, (keyspace, own)) in keyspaces.enumerate() {
         let label = ("keyspace", keyspace.clone());
         served.push(gauge_of(vec![label], f64::from(own.is_some())));
-        let alerts = ALERT_FAMILIES.into_iter().map(|name| (name, &[][..]));
+        let own = own.unwrap_or_default();
+        syncs.record(&keyspace, &own);
+
+        let leads = is_leader(&own);
+        let commits = COMMIT_FAMILIES.into_iter().filter(|_| leads);
+        let alerts = ALERT_FAMILIES.into_iter().chain(commits).map(|name| (name, &[][..]));
         let details = DETAIL_FAMILIES.into_iter().filter(|_| index < MAX_DETAILED_KEYSPACES);
         for (name, summed) in alerts.chain(details) {
-            let Some(own) = own.iter().flatten().find(|family| family.name() == name) else {
+            let Some(own) = own.iter().find(|family| family.name() == name) else {
                 continue;
             };
             let series = of_keyspace(own, &keyspace, summed);
             merge_family(page, family(name, own.help(), own.get_field_type(), series));
         }
     }
+    syncs.add_to(page);
+
     let left_out = served.len().saturating_sub(MAX_DETAILED_KEYSPACES);
     let help = "Whether this node serves a keyspace of which it is a member.";
     merge_family(page, family("synod_keyspace_served", help, MetricType::GAUGE, served));
@@ -96,8 +119,22 @@ pub fn add(page: &mut Vec<MetricFamily>, keyspaces: impl Iterator<Item = (String
     );
 }
 
+fn is_leader(own: &[MetricFamily]) -> bool {
+    let leader = own.iter().filter(|family| family.name() == "synod_leader");
+    let mut series = leader.flat_map(MetricFamily::get_metric);
+    series.any(|series| series.get_gauge().get_value() > 0.0)
+}
+
 fn of_keyspace(own: &MetricFamily, keyspace: &str, summed: &[&str]) -> Vec<Metric> {
+    let is_about_commits = COMMIT_FAMILIES.contains(&own.name());
     sum_by_labels(own, own.get_field_type(), |labels| {
+        if is_about_commits
+            && labels
+                .iter()
+                .any(|label| (label.name(), label.value()) == ("phase", "1"))
+        {
+            return None;
+        }
         let kept = labels.iter().filter(|label| !summed.contains(&label.name()));
         let mut labels: Vec<_> = kept.map(|label| (label.name(), label.value().to_owned())).collect();
         labels.push(("keyspace", keyspace.to_owned()));
@@ -124,7 +161,7 @@ mod tests {
 
     use prometheus::{Registry, TextEncoder};
     use quorum::NodeId;
-    use status::NodeStatus;
+    use status::{NodeStatus, Role};
 
     use super::*;
     use crate::metrics::{ApiMetrics, ConsensusMetrics, NodeGauges, openmetrics};
@@ -137,6 +174,11 @@ mod tests {
         gauges.update(&NodeStatus {
             revision,
             leader: leader.map(NodeId),
+            role: if leader == Some(1) {
+                Role::Leader
+            } else {
+                Role::Follower
+            },
             home: "eu".to_owned(),
             ..NodeStatus::default()
         });
@@ -153,7 +195,7 @@ mod tests {
         let mut page = before.clone();
         let others = [("orders", Some(sample_metrics(9, None))), ("lost", None)];
         let others = others.into_iter().map(|(name, own)| (name.to_owned(), own));
-        add(&mut page, others);
+        add(&mut page, others, &mut JournalSyncSum::default());
         let (before, after) = (text(&before), text(&page));
         let series = |text: &str, others: bool| {
             let lines = text.lines().filter(|line| !line.starts_with('#'));
@@ -184,7 +226,7 @@ mod tests {
     fn keyspaces_beyond_the_first_hundred_have_only_the_metrics_of_alerts() {
         let (mut page, own) = (Vec::new(), sample_metrics(9, None));
         let others = (1..=102).map(|number| (format!("k{number}"), (number != 102).then(|| own.clone())));
-        add(&mut page, others);
+        add(&mut page, others, &mut JournalSyncSum::default());
         let text = text(&page);
         for (line, is_expected) in [
             (r#"synod_revision{keyspace="k100"} 9"#, true),
@@ -195,6 +237,22 @@ mod tests {
         ] {
             assert_eq!(text.lines().any(|found| found == line), is_expected, "{line}");
         }
+    }
+
+    #[test]
+    fn only_the_leader_exports_the_commits_of_a_keyspace_even_beyond_the_first_hundred() {
+        let mut page = Vec::new();
+        let leader = |number| if number == 101 { 1 } else { 2 };
+        let others = (1..=101).map(|number| (format!("k{number}"), Some(sample_metrics(9, Some(leader(number))))));
+        add(&mut page, others, &mut JournalSyncSum::default());
+        let text = text(&page);
+        let counts = text
+            .lines()
+            .filter(|line| line.starts_with("synod_phase_duration_seconds_count"));
+        assert_eq!(
+            Vec::from_iter(counts),
+            [r#"synod_phase_duration_seconds_count{keyspace="k101",phase="2"} 0"#]
+        );
     }
 
     /// Returns the metrics that Prometheus `rules` select without restricting them to `default`.
@@ -247,7 +305,7 @@ mod tests {
         // Callers append the families that are in no registry.
         page.reverse();
         let others = ["a", "b"].map(|name| (name.to_owned(), Some(sample_metrics(9, Some(1)))));
-        add(&mut page, others.into_iter());
+        add(&mut page, others.into_iter(), &mut JournalSyncSum::default());
         let names: Vec<&str> = page.iter().map(MetricFamily::name).collect();
         let mut sorted = names.clone();
         sorted.sort_unstable();

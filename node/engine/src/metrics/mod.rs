@@ -16,6 +16,7 @@
 //! * [`openmetrics`]: the OpenMetrics format, for scrapers that request it
 //! * [`etcd`]: the same metrics under etcd's names, on the client port
 //! * [`keyspaces`]: the metrics of other keyspaces in the node's `/metrics`
+//! * [`JournalSyncSum`]: the fsyncs of all keyspaces in one histogram
 //! * [`placement`]: the moves of keyspaces to their regions
 //! * [`verdict`]: whether each keyspace works, and what it survives
 //! * [`GoalMetrics`]: changes of the quorum system for a survival goal
@@ -38,7 +39,9 @@ pub mod etcd;
 mod gauges;
 mod gc;
 mod goal;
+mod journal_syncs;
 pub mod keyspaces;
+mod late_voters;
 mod leases;
 mod local_reads;
 mod maintenance;
@@ -68,6 +71,7 @@ pub use consensus::ConsensusMetrics;
 pub use gauges::NodeGauges;
 pub use gc::GcMetrics;
 pub use goal::GoalMetrics;
+pub use journal_syncs::JournalSyncSum;
 pub use leases::LeaseMetrics;
 pub use maintenance::MaintenanceMetrics;
 pub(crate) use memory::MemoryMetrics;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use api::KeyspaceResolver;
 use control::verdict::Verdict;
 use engine::current_state::StateHandle;
-use engine::metrics::{keyspaces, placement, verdict};
+use engine::metrics::{JournalSyncSum, keyspaces, placement, verdict};
 use parking_lot::Mutex;
 use prometheus::proto::MetricFamily;
 use quorum::{Member, NodeId};
@@ -38,6 +38,8 @@ pub struct OtherKeyspaces {
     pub(crate) address_warning: AddressWarning,
     /// Why this node, as the leader, has last rejected the setting `initial_goal`.
     pub(crate) initial_goal_error: Arc<Mutex<Option<String>>>,
+    /// The fsyncs of these keyspaces, for the node's metrics.
+    pub(crate) journal_syncs: Arc<Mutex<JournalSyncSum>>,
 }
 
 /// The state of one keyspace on this node.
@@ -118,7 +120,8 @@ impl OtherKeyspaces {
                 open.map(|open| open.admin_state.gather_within_budget(&mut analysis_time)),
             )
         });
-        keyspaces::add(page, gathered);
+        // The metrics are gathered under the lock, so that concurrent scrapes add their counts in order.
+        keyspaces::add(page, gathered, &mut self.journal_syncs.lock());
     }
 }
 

@@ -427,6 +427,7 @@ mod tests {
             others: Some(OtherKeyspaces {
                 address_warning: crate::address_warning::AddressWarning::default(),
                 initial_goal_error: Arc::default(),
+                journal_syncs: Arc::default(),
                 directory: KeyspaceDirectory::default(),
                 present: Arc::default(),
                 node: quorum::NodeId(3),
