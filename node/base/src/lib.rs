@@ -14,6 +14,7 @@ pub mod random;
 pub mod rate_limit;
 pub mod renewed;
 pub mod reserved_thread;
+pub mod shell;
 pub mod space;
 pub mod task_pool;
 pub mod text;

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use os_display::Quotable;
 use paxos::Slot;
 use paxos::effect::Write;
 use thiserror::Error;
@@ -112,7 +113,7 @@ pub enum OpenError {
         holder: Option<u32>,
     },
     /// A6: the journal is damaged, so the node must not vote.
-    #[error("the journal in {} is damaged, so this node must not vote: {what}. Nothing was changed. Leave the node stopped and keep the directory; `synod disk check {}` lists all errors, and docs/outages/troubleshooting.md, \"A node that must not vote\", explains how to replace the node", dir.display(), dir.parent().unwrap_or(dir).display())]
+    #[error("the journal in {} is damaged, so this node must not vote: {what}. Nothing was changed. Leave the node stopped and keep the directory; `synod disk check {}` lists all errors, and docs/outages/troubleshooting.md, \"A node that must not vote\", explains how to replace the node", dir.display(), dir.parent().unwrap_or(dir).maybe_quote())]
     Damaged {
         /// The directory.
         dir: PathBuf,

@@ -14,6 +14,7 @@ pub(crate) use volume::is_file_system_entry;
 
 use std::path::{Path, PathBuf};
 
+use os_display::Quotable;
 use paxos::RecoveredState;
 use prometheus::Registry;
 use quorum::NodeId;
@@ -92,7 +93,7 @@ pub enum StoreError {
         dir: PathBuf,
     },
     /// The journal was marked as unusable while the node ran, because it is damaged (A6) or an outdated copy (A10).
-    #[error("the journal in {} was marked as unusable while the node ran ({why}): it may have lost promises and votes, and the node must not vote any more. Keep the directory; `synod disk check {}` checks all of it, and docs/outages/troubleshooting.md, \"A node that must not vote\", explains how to replace the node", dir.display(), dir.display())]
+    #[error("the journal in {} was marked as unusable while the node ran ({why}): it may have lost promises and votes, and the node must not vote any more. Keep the directory; `synod disk check {}` checks all of it, and docs/outages/troubleshooting.md, \"A node that must not vote\", explains how to replace the node", dir.display(), dir.maybe_quote())]
     Condemned {
         /// The directory.
         dir: PathBuf,
@@ -111,7 +112,7 @@ pub enum StoreError {
         what: String,
     },
     /// The state is unusable, and neither the journal nor a peer can restore it.
-    #[error("the state in {} cannot be used ({why}), and this cluster has no other node to fetch it from. Nothing was changed: `synod disk check {}` lists all errors, and docs/operating/restore.md, \"Restore into a new cluster\", explains how to restore a backup", dir.display(), dir.display())]
+    #[error("the state in {} cannot be used ({why}), and this cluster has no other node to fetch it from. Nothing was changed: `synod disk check {}` lists all errors, and docs/operating/restore.md, \"Restore into a new cluster\", explains how to restore a backup", dir.display(), dir.maybe_quote())]
     OnlyCopy {
         /// The directory.
         dir: PathBuf,
