@@ -17,6 +17,7 @@
 //! - [`Voters`] computes the quorums and the slack that remain while some members are down.
 //! - [`MemberChange`] and [`ChangeObstacle`] describe the effects of a configuration change.
 //! - [`local_reads`] models the latency of reads that every node serves.
+//! - [`succession`] is the order in which members become the leader.
 //! - [`planner`] finds the best quorum system for given nodes. No decision of a running node depends on it.
 //! - [`goal`] derives a quorum system from a survival goal, and adapts it to the nodes that are lost.
 //!
@@ -54,6 +55,7 @@ mod slack;
 mod spec;
 mod spec_text;
 mod steps;
+pub mod succession;
 mod system;
 pub mod validity;
 mod voters;

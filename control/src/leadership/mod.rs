@@ -2,6 +2,7 @@
 //!
 //! Every reason not to lead raises one number, the node's *reluctance*. The core sends it to the leader, and picks the
 //! successor. An automatic transfer only goes to a less reluctant node, so no two reasons can undo each other.
+//! [`quorum::succession`] has the order that results.
 //!
 //! | the node | its reluctance | as the leader, it transfers |
 //! |---|---|---|
@@ -15,6 +16,7 @@
 //!
 //! The controller repeats its request in every step. The core checks the successor (E11), and backs off (E12).
 
+mod misplaced;
 mod successors;
 #[cfg(test)]
 mod tests;
@@ -22,29 +24,17 @@ mod tests;
 use std::time::Duration;
 
 use paxos::{MAINTENANCE_RELUCTANCE, MemberId};
+use quorum::succession::base_reluctance;
 use quorum::{Member, NodeId};
 
+pub use self::misplaced::MisplacedLeader;
 pub use self::successors::Successors;
 
-const REMOTE_RELUCTANCE: u32 = 4;
 const DRAINED_RELUCTANCE: u32 = 2 * MAINTENANCE_RELUCTANCE;
 const REMOVED_RELUCTANCE: u32 = 3 * MAINTENANCE_RELUCTANCE;
 
 /// For how many step intervals a home region is new. After that, only the failback moves leadership there.
 const NEW_HOME_INTERVALS: u32 = 10;
-
-/// Returns the reluctance of a healthy node in `region` whose `reluctance` setting is `configured`. `home` is empty if
-/// the log has no home region.
-#[must_use]
-pub fn base_reluctance(configured: u32, region: &str, home: &str) -> u32 {
-    if home.is_empty() {
-        configured
-    } else if region == home {
-        0
-    } else {
-        REMOTE_RELUCTANCE.saturating_add(configured)
-    }
-}
 
 /// Returns whether the node with `disk` is removed from the cluster, whose newest known members are `members`.
 #[must_use]

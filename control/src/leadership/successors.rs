@@ -2,9 +2,8 @@
 //!
 //! A node waits so that less reluctant ones can go first. It need not wait for nodes that do not exist.
 
+use quorum::succession::base_reluctance;
 use quorum::{Member, NodeId};
-
-use super::base_reluctance;
 
 /// The steps of reluctance for which other regions wait for the region of a silent leader, at most.
 const SILENT_REGION_STEPS: u32 = 2;

@@ -14,6 +14,7 @@ use super::{
 };
 use crate::abstention::Abstention;
 use crate::full_disks::FullDisks;
+use crate::leadership::MisplacedLeader;
 use crate::links::{Capability, Reachability};
 use crate::mutant::{ControlMutant, mutated};
 use crate::recovery::lacks_replicas;
@@ -161,6 +162,7 @@ impl<'a> ObservedLog<'a> {
             consistency: consistency.cloned(),
             mismatch: consistency.and_then(|consistency| consistency.describe_mismatch(cluster)),
             can_elect: (self.report.is_some() || !can_elect).then_some(can_elect),
+            misplaced_leader: self.find_misplaced_leader(&voting).filter(|_| reason.is_none()),
             voting,
             goal: match self.report.zip(self.configurations.last()) {
                 Some((report, newest)) => report.survive.map(|survive| self.goal(survive, newest, cluster, cache)),
@@ -171,6 +173,15 @@ impl<'a> ObservedLog<'a> {
             closed_on: self.list_closed_replicas(),
         };
         (verdict, causes)
+    }
+
+    /// Returns a better region for the leader. A survival goal derives its system for the home, so then only that counts.
+    fn find_misplaced_leader(&self, voting: &BTreeSet<NodeId>) -> Option<MisplacedLeader> {
+        let report = self.report?;
+        let leader = report.leader.filter(|leader| self.is_connected(*leader))?;
+        let available = voting - &self.observation.draining;
+        let misplaced = MisplacedLeader::find(self.configurations.last()?, leader, &report.home, &available)?;
+        (misplaced.is_home || report.survive.is_none()).then_some(misplaced)
     }
 
     /// Returns why the log is not known to accept writes.

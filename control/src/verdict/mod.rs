@@ -24,6 +24,8 @@ use std::collections::BTreeSet;
 use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 
+use crate::leadership::MisplacedLeader;
+
 pub use absence::AbsentMember;
 pub use consistency::Consistency;
 pub use expiry::{CertificateInfo, CertificateKind, ExpiryLevel};
@@ -107,6 +109,9 @@ pub struct KeyspaceVerdict {
     /// The names of the running replicas that reject all its clients, because its CA or revocation list is unusable.
     #[serde(default)]
     pub closed_on: Vec<String>,
+    /// A region that the quorum system favours, if the leader is outside it.
+    #[serde(default)]
+    pub misplaced_leader: Option<MisplacedLeader>,
 }
 
 /// Whether writes work, ordered from best to worst.

@@ -103,6 +103,9 @@ pub struct ReplicaReport {
     pub usable_reserves: BTreeSet<NodeId>,
     /// The leader, if there is one that can commit, even if only deletions.
     pub leader: Option<NodeId>,
+    /// The home region, or an empty string.
+    #[serde(default)]
+    pub home: String,
     /// Why the leader cannot commit, if there is one.
     pub leader_fault: Option<LeaderFault>,
     /// Whether the store has a quota.

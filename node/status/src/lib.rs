@@ -349,6 +349,9 @@ pub struct MemberStatus {
     /// Whether the member avoids leadership because it is, or recently was, much slower than a peer.
     #[serde(default)]
     pub slow: bool,
+    /// The member's `reluctance` setting, or 0 if it has not reported it lately.
+    #[serde(default)]
+    pub configured_reluctance: u32,
     /// Whether the member is drained, so that it votes but accepts no clients.
     #[serde(default)]
     pub draining: bool,

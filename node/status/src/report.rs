@@ -59,6 +59,7 @@ impl NodeStatus {
             connected,
             usable_reserves: reserves.map(|member| member.node).collect(),
             leader: self.leader.filter(|_| commits),
+            home: self.home.clone(),
             leader_fault: (self.leader.is_some() && !commits).then_some(fault),
             has_quota: self.quota_bytes() > 0,
             rejects: rejections

@@ -15,7 +15,7 @@
 use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
-use quorum::NodeId;
+use quorum::{NodeId, succession};
 
 use crate::ballot::Ballot;
 use crate::context::Context;
@@ -111,29 +111,9 @@ impl Context {
         }
     }
 
-    /// E8: returns the delay for this node's position among the possible successors of `leader`. The nodes of the
-    /// leader's region come first, and the configuration's order breaks ties.
+    /// E8: returns the delay for this node's position among the possible successors of `leader`.
     fn position_delay(&self, leader: NodeId) -> Duration {
-        let configuration = self.configurations.newest();
-        let region = |node| configuration.member(node).map(|member| member.region.as_str());
-        let me = self.me().node;
-        let home = region(leader);
-        let is_remote = region(me) != home;
-
-        let mut position = 0;
-        let mut is_listed_earlier = true;
-        for index in configuration.leaders() {
-            let other = &configuration.members()[usize::from(index)];
-            is_listed_earlier &= other.node != me;
-            let other_is_remote = Some(other.region.as_str()) != home;
-            let is_ahead = if other_is_remote == is_remote {
-                is_listed_earlier
-            } else {
-                is_remote
-            };
-            position += u32::from(is_ahead && other.node != leader);
-        }
-        self.options.election_timeout / 100 * position
+        self.options.election_timeout / 100 * succession::position(self.configurations.newest(), leader, self.me().node)
     }
 }
 

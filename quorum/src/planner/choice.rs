@@ -59,8 +59,9 @@ pub struct PlanChoice {
     pub commit: u64,
     /// Duration of an election, after the failure of the old leader was detected.
     pub election: u64,
-    /// The commit latency after the worst-case loss of one node, under the best other leader if that node was the
-    /// leader. `None` if commits stop until the node returns.
+    /// The commit latency after the worst-case loss of one node. If that node was the leader, its slowest possible
+    /// [successor](crate::succession) leads, with `region` as the home. `None` if
+    /// commits stop until the node returns.
     pub commit_without_node: Option<u64>,
     /// The commit latency after the worst-case loss of one region.
     pub commit_without_region: Option<u64>,

@@ -31,7 +31,7 @@ pub use choice::{ChoiceReason, ClientLatency, Plan, PlanChoice};
 pub(crate) use home::{distance, is_noticeably_longer};
 pub use home::{plan_durable_for_home, plan_for_home};
 pub use load::{NodeCapacity, capacity};
-pub use outage::{OutageReport, outage};
+pub use outage::{CandidateLatency, OutageReport, outage, worst_commit};
 pub use request::{ClientShare, FailureCounts, PlanRequest};
 
 use crate::resilience::FailureDomain;

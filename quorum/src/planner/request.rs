@@ -2,7 +2,9 @@
 
 use crate::local_reads::LocalReadModel;
 use crate::resilience::FailureDomain;
-use crate::{Configuration, Member};
+use crate::succession::{Leadership, successors};
+use crate::{Configuration, Member, NodeId, NodeSet};
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -40,6 +42,9 @@ pub struct PlanRequest {
     /// Maximum duration of a commit.
     #[serde(default)]
     pub commit_within: Option<u64>,
+    /// The members' `reluctance` settings, which decide who leads if the home region is lost. The default is 0.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub reluctance: BTreeMap<NodeId, u32>,
 }
 
 /// The clients of one region, and their share of the load.
@@ -165,7 +170,29 @@ impl PlanRequest {
             electing: survive,
             committing: survive,
             commit_within: None,
+            reluctance: BTreeMap::new(),
         }
+    }
+
+    /// Returns the leadership that a plan assumes: `leader` leads, and its region is the home.
+    #[must_use]
+    pub fn leadership_under(&self, leader: NodeId) -> Leadership {
+        let member = self.members.iter().find(|member| member.node == leader);
+        let home = member.map_or("", |member| &member.region);
+        Leadership::new(Some(leader), home, &self.members, &self.reluctance)
+    }
+
+    /// Returns the [successors](crate::succession::successors) of the leader while the members in `gone` are down.
+    pub(super) fn successors(&self, configuration: &Configuration, leadership: &Leadership, gone: NodeSet) -> Vec<u8> {
+        let region = |member: &Member| self.region_index(&member.region);
+        let lost = leadership
+            .leader
+            .and_then(|leader| configuration.member(leader))
+            .map(region);
+        successors(configuration, leadership, |index| {
+            let own = region(&configuration.members()[usize::from(index)]);
+            (!gone.contains(index)).then(|| lost.map_or(0, |lost| self.round_trips[own][lost]))
+        })
     }
 
     /// If the voters are in exactly two regions, requires every commit to reach both, so that the loss of one loses no

@@ -4,7 +4,7 @@ use super::request::PlanRequest;
 use super::votes::RegionVotes;
 use crate::resilience::FailureDomain;
 use crate::{Configuration, NodeSet, Phase, QuorumSystem};
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 /// The voters grouped by region. If the nodes of each region are interchangeable, a set of nodes is fully described by
@@ -119,6 +119,8 @@ struct FailureScenario {
     is_representative: bool,
     survivors: RespondersAtTime,
     candidates: Vec<LeaderCandidate>,
+    /// For each lost member that may have been the leader, the members of which one succeeds it.
+    successors: BTreeMap<u8, NodeSet>,
 }
 
 /// The properties of the nodes that do not depend on the quorum system.
@@ -138,8 +140,8 @@ pub(super) struct Topology {
 pub(super) struct SystemCosts {
     pub(super) commit: u64,
     pub(super) election: u64,
-    /// The commit latency after the worst-case loss of one node, under the best other leader if that node was the
-    /// leader.
+    /// The commit latency after the worst-case loss of one node. If that node was the leader, its slowest possible
+    /// successor leads. The leader's region is the home.
     pub(super) node_down: u64,
     /// The commit latency after the worst-case loss of one region.
     pub(super) region_down: u64,
@@ -272,8 +274,16 @@ impl FailureScenario {
                 steps,
             });
         }
+        let successors = (members.leaders() & lost).iter().map(|leader| {
+            let leadership = request.leadership_under(members.members()[usize::from(leader)].node);
+            (
+                leader,
+                NodeSet::from_iter(request.successors(members, &leadership, lost)),
+            )
+        });
         FailureScenario {
             lost,
+            successors: successors.collect(),
             is_representative,
             survivors: step(0, alive),
             candidates,
@@ -298,10 +308,11 @@ impl FailureScenario {
         if !judge.holds(Phase::One, &self.survivors) {
             return never;
         }
-        let others = self
-            .candidates
-            .iter()
-            .filter(|seat| seat.is_representative || !judge.is_symmetric());
-        others.map(commit).min().unwrap_or(never)
+        let successors = self.successors.get(&leader).copied().unwrap_or_default();
+        let successors = self.candidates.iter().filter(|seat| successors.contains(seat.leader));
+        let mut last_region = None;
+        let distinct =
+            successors.filter(|seat| !judge.is_symmetric() || last_region.replace(seat.region) != Some(seat.region));
+        distinct.map(commit).max().unwrap_or(never)
     }
 }

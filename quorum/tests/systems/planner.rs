@@ -1,12 +1,15 @@
 //! Checks the planner's load and capacity against reference values, and its recommendations against every simple quorum
 //! system.
 
+use std::collections::BTreeMap;
+
 use quorum::latency::commit_cost;
 use quorum::planner::{
     ChoiceReason, ClientShare, FailureCounts, NodeCapacity, OutageReport, Plan, PlanRequest, capacity, evaluate,
-    outage, plan,
+    outage, plan, worst_commit,
 };
 use quorum::resilience::FailureDomain;
+use quorum::succession::Leadership;
 use quorum::{
     Configuration, GridLayout, GridQuorum, NodeId, NodeSet, Phase, QuorumSystem, RuleSystem, SystemSpec, ZoneCount,
 };
@@ -135,6 +138,7 @@ fn request_among(
         electing,
         committing,
         commit_within: None,
+        reluctance: BTreeMap::new(),
     }
 }
 
@@ -180,11 +184,13 @@ fn columns(request: &PlanRequest, system: &Configuration, leader: u8) -> Vec<u64
         match (lost.contains(leader), system.is_phase1_quorum(left)) {
             (false, _) => cost(Phase::Two, leader, lost),
             (true, false) => u64::MAX,
-            (true, true) => left
-                .iter()
-                .map(|next| cost(Phase::Two, next, lost))
-                .min()
-                .unwrap_or(u64::MAX),
+            // The leader's neighbours come first. Without one, any node may win.
+            (true, true) => {
+                let neighbours: NodeSet = left.iter().filter(|next| region(*next) == region(leader)).collect();
+                let successors = if neighbours.is_empty() { left } else { neighbours };
+                let commits = successors.iter().map(|next| cost(Phase::Two, next, lost));
+                commits.max().unwrap_or(u64::MAX)
+            }
         }
     };
     let worst = |domain| {
@@ -516,7 +522,59 @@ fn client_latency_matches_the_reference_values() {
 fn without(system: &str, gone: &[u64]) -> OutageReport {
     let request = request("aws", [2, 2, 1], losses(0, 0), losses(0, 0));
     let gone: Vec<NodeId> = gone.iter().copied().map(NodeId).collect();
-    outage(&request, &system.parse().expect("a system"), Some(NodeId(1)), &gone).expect("safe")
+    let leadership = request.leadership_under(NodeId(1));
+    outage(&request, &system.parse().expect("a system"), &leadership, &gone).expect("safe")
+}
+
+#[test]
+fn the_least_reluctant_nodes_succeed_a_leader_even_if_others_would_be_faster() {
+    let request = request("aws", [2, 2, 1], losses(0, 0), losses(0, 0));
+    let candidates = |system: &str, home: &str, settings: [u32; 5], gone: &[u64]| {
+        let settings = (1..).map(NodeId).zip(settings).collect();
+        let leadership = Leadership::new(Some(NodeId(1)), home, &request.members, &settings);
+        let gone: Vec<NodeId> = gone.iter().copied().map(NodeId).collect();
+        let report = outage(&request, &system.parse().expect("a system"), &leadership, &gone).expect("safe");
+        assert_eq!(report.leader, report.candidates.first().map(|first| first.node));
+        Vec::from_iter(report.candidates.iter().map(|it| (it.node.0, it.commit / 1000)))
+    };
+    assert_eq!(candidates("counts 4/2", "", [0, 2, 6, 6, 6], &[1]), [(2, 70)]);
+    assert_eq!(candidates("counts 4/2", "us-east-1", [9, 9, 0, 0, 0], &[1]), [(2, 70)]);
+    assert_eq!(candidates("counts 4/2", "eu-west-1", [0; 5], &[1]), [(3, 0), (4, 0)]);
+    assert_eq!(candidates("counts 4/2", "us-east-1", [0; 5], &[2]), [(1, 70)]);
+    // Equally reluctant nodes campaign in the order of their distance from the lost leader.
+    let all = candidates("counts 4/2", "", [0; 5], &[1]);
+    assert_eq!(all, [(2, 70), (3, 0), (4, 0), (5, 152)]);
+    let nodes = |candidates: Vec<(u64, u64)>| Vec::from_iter(candidates.into_iter().map(|it| it.0));
+    assert_eq!(
+        nodes(candidates("majority", "us-east-1", [0, 0, 1, 1, 0], &[1, 2])),
+        [5]
+    );
+}
+
+#[test]
+fn the_latency_of_a_plan_after_a_failure_is_that_of_the_slowest_possible_successor() {
+    for (sizes, settings) in [
+        ([2, 2, 1], [0; 5]),
+        ([1, 3, 1], [0, 2, 1, 1, 3]),
+        ([1, 2, 2], [5, 3, 3, 3, 0]),
+    ] {
+        let request = PlanRequest {
+            reluctance: (1..).map(NodeId).zip(settings).collect(),
+            ..request("aws", sizes, losses(1, 0), losses(1, 0))
+        };
+        let mut choices = plan(&request).expect("possible").choices;
+        choices.extend(evaluate(&request, &"counts 4/2".parse().expect("a system")).expect("safe"));
+        for choice in choices {
+            let leadership = request.leadership_under(choice.leader);
+            let worst = [FailureDomain::Node, FailureDomain::Region]
+                .map(|domain| worst_commit(&request, &choice.system, &leadership, domain).expect("safe"));
+            assert_eq!(
+                [choice.commit_without_node, choice.commit_without_region],
+                worst,
+                "{choice:?}"
+            );
+        }
+    }
 }
 
 #[test]

@@ -571,11 +571,12 @@ proptest! {
             electing: quorum::planner::FailureCounts::default_for(&members),
             committing: quorum::planner::FailureCounts::default(),
             commit_within: None,
+            reluctance: std::collections::BTreeMap::new(),
             members,
         };
         let lost: Vec<quorum::NodeId> = (0..8).filter(|bit| gone >> bit & 1 == 1).map(|bit| quorum::NodeId(bit + 1)).collect();
         for system in [Some(spec), SystemSpec::read(&text, &request.members).ok()].into_iter().flatten() {
-            let told = quorum::planner::outage(&request, &system, Some(quorum::NodeId(leader)), &lost);
+            let told = quorum::planner::outage(&request, &system, &request.leadership_under(quorum::NodeId(leader)), &lost);
             let Ok(configuration) = try_spec(&regions, system) else {
                 prop_assert!(told.is_err());
                 continue;

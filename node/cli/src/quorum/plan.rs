@@ -1,5 +1,6 @@
 //! `synod quorum plan`: finds the best quorum system and region for the leader.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -11,7 +12,11 @@ use client::survey::cluster_status::ClusterStatus;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use client::survey::reads::writes_per_second;
 use quorum::latency::RoundTrips;
-use quorum::planner::{ClientShare, FailureCounts, Plan as Planned, PlanChoice, PlanRequest, evaluate, plan};
+use quorum::planner::{
+    ClientShare, FailureCounts, Plan as Planned, PlanChoice, PlanRequest, evaluate, plan, worst_commit,
+};
+use quorum::resilience::FailureDomain;
+use quorum::succession::Leadership;
 use quorum::{Configuration, Incarnation, Member, NodeId, Role, SystemSpec};
 use relay::rtt::RttTable;
 use serde_json::json;
@@ -95,8 +100,12 @@ pub(super) struct PlanInput {
     measured: Option<RoundTrips>,
     /// The current configuration, if there is a running cluster.
     pub(super) current: Option<Configuration>,
-    /// The region of the current leader, if it is known.
-    pub(super) led_from: Option<String>,
+    /// The current leader, home region and reluctances.
+    pub(super) leadership: Leadership,
+    /// The members' `reluctance` settings.
+    reluctance: BTreeMap<NodeId, u32>,
+    /// Whether the keyspace has a survival goal.
+    pub(super) has_goal: bool,
     /// The keyspace, if it is not `default`.
     pub(super) keyspace: Option<String>,
     /// The keyspace's current read mode.
@@ -111,7 +120,9 @@ impl PlanInput {
             members,
             measured: None,
             current: None,
-            led_from: None,
+            leadership: Leadership::default(),
+            reluctance: BTreeMap::new(),
+            has_goal: false,
             keyspace: None,
             reads: ReadsStatus::default(),
             writes_per_second: DEFAULT_WRITE_RATE,
@@ -149,9 +160,11 @@ impl PlanArgs {
         let current = input
             .current
             .iter()
-            .map(|current| (current.spec().to_string(), input.led_from.as_ref()));
-        for (text, region) in current.chain(self.systems.iter().map(|text| (text.clone(), None))) {
-            let choice = evaluate_system(&requirements, &text, region).with_context(|| text.clone())?;
+            .map(|now| evaluate_current(&requirements, now, &input.leadership));
+        let asked =
+            (self.systems.iter()).map(|text| evaluate_system(&requirements, text).with_context(|| text.clone()));
+        for choice in current.chain(asked) {
+            let choice = choice?;
             let known = |known: &PlanChoice| (&known.system, &known.region) == (&choice.system, &choice.region);
             if !hypothetical.choices.iter().any(known) {
                 hypothetical.choices.push(choice);
@@ -176,9 +189,10 @@ impl PlanArgs {
                  --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 2,2,1"
             )
         })?;
-        let leader = live.leader().and_then(|status| live.newest().member(status.node));
         Ok(PlanInput {
-            led_from: leader.map(|leader| leader.region.clone()),
+            leadership: live.leadership(),
+            reluctance: live.reluctance_settings(),
+            has_goal: live.most_current().goal.is_some(),
             members: live.newest().members().to_vec(),
             measured: Some(live.round_trips()),
             current: Some(live.newest().clone()),
@@ -221,6 +235,7 @@ impl PlanArgs {
             commit_within: self
                 .commit_within
                 .map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),
+            reluctance: input.reluctance.clone(),
         })
     }
 
@@ -238,15 +253,30 @@ impl PlanArgs {
     }
 }
 
-/// Evaluates a quorum system with its leader in `region`, or else in the best region.
-fn evaluate_system(request: &PlanRequest, text: &str, region: Option<&String>) -> Result<PlanChoice> {
-    let system = SystemSpec::read(text, &request.members)?;
-    let choices = evaluate(request, &system)?;
-    let elsewhere = |choice: &PlanChoice| region.is_some_and(|region| *region != choice.region);
-    let best = choices
-        .into_iter()
-        .min_by_key(|choice| (elsewhere(choice), choice.mean));
+/// Evaluates a quorum system with its leader in the best region.
+fn evaluate_system(request: &PlanRequest, text: &str) -> Result<PlanChoice> {
+    let choices = evaluate(request, &SystemSpec::read(text, &request.members)?)?;
+    let best = choices.into_iter().min_by_key(|choice| choice.mean);
     best.context("no member may lead")
+}
+
+/// Evaluates the running system with its present leader and successors, which need not be those of a home region.
+fn evaluate_current(request: &PlanRequest, current: &Configuration, leadership: &Leadership) -> Result<PlanChoice> {
+    let leader = leadership.leader.and_then(|leader| current.member(leader));
+    let is_elsewhere = |choice: &PlanChoice| leader.is_some_and(|leader| leader.region != choice.region);
+    let choices = evaluate(request, current.spec())?.into_iter();
+    let choice = choices.min_by_key(|choice| (is_elsewhere(choice), choice.mean));
+    let choice = choice.context("no member may lead")?;
+    if leader.is_none() {
+        return Ok(choice);
+    }
+
+    let without = |domain| worst_commit(request, current.spec(), leadership, domain);
+    Ok(PlanChoice {
+        commit_without_node: without(FailureDomain::Node)?,
+        commit_without_region: without(FailureDomain::Region)?,
+        ..choice
+    })
 }
 
 fn clients(text: &str) -> Result<ClientShare> {
@@ -415,6 +445,10 @@ mod tests {
             commands(&input, &request, &near)
                 .concat()
                 .contains("--accept-risk one-zone")
+        );
+        assert_eq!(
+            commands(&input, &request, &near)[1],
+            format!("synod keyspace move default --home {}", near.choices[0].region)
         );
         let orders = PlanInput {
             keyspace: Some("orders".to_owned()),

@@ -1,8 +1,12 @@
 //! Formats a plan: the latency and fault tolerance of each choice, and the commands that apply the recommended one.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
+use base::shell::quote;
+use client::survey::leadership::{home_command, leader_command};
 use control::assessment::added_risks;
+use layout::REMOTE_RELUCTANCE;
 use quorum::Proposal;
 use quorum::planner::{ChoiceReason, FailureCounts, Plan, PlanChoice, PlanRequest};
 use quorum::resilience::FailureDomain;
@@ -86,8 +90,21 @@ fn write(input: &PlanInput, request: &PlanRequest, plan: &Plan, out: &mut String
             "for a new cluster, in the settings of every initial member:\n  system = {}",
             toml::Value::from(best.system.to_string())
         )?;
+        if spans_regions(request) {
+            writeln!(
+                out,
+                "and of those outside {}:\n  reluctance = {REMOTE_RELUCTANCE}",
+                best.region
+            )?;
+        }
     }
     Ok(())
+}
+
+/// Returns whether members in more than one region may lead.
+fn spans_regions(request: &PlanRequest) -> bool {
+    let leaders = request.members.iter().filter(|member| member.role.leads());
+    BTreeSet::from_iter(leaders.map(|member| &member.region)).len() > 1
 }
 
 /// Explains what it costs that the recommended choice loses no acknowledged write with a region.
@@ -254,29 +271,26 @@ fn reason(input: &PlanInput, choice: &PlanChoice) -> String {
 pub(super) fn commands(input: &PlanInput, request: &PlanRequest, plan: &Plan) -> Vec<String> {
     let best = &plan.choices[0];
     let mut commands = Vec::new();
-    let keyspace = input.keyspace.as_ref();
-    let of = keyspace.map_or(String::new(), |name| format!(" --keyspace {name}"));
+    let name = input.keyspace.as_deref().unwrap_or(DEFAULT);
+    let of = (input.keyspace.as_ref()).map_or(String::new(), |name| format!(" --keyspace {name}"));
+    let move_leader = match &input.current {
+        Some(now) => leader_command(name, now, &input.leadership, &best.region),
+        None => spans_regions(request).then(|| home_command(name, &best.region)),
+    };
     let there = input.current.as_ref().is_some_and(|now| *now.spec() == best.system);
-    if !there {
-        let mut system = best.system.to_string();
-        if system.contains(|c: char| !c.is_ascii_alphanumeric()) {
-            system = format!("'{}'", system.replace('\'', "'\\''"));
-        }
+    // A goal would derive another system for a new home. Applying a system ends the goal.
+    let is_rederived = input.has_goal && input.leadership.home != best.region && move_leader.is_some();
+    if !there || is_rederived {
+        let system = quote(best.system.to_string());
         let risks: String = risks(input, best)
             .iter()
             .map(|risk| format!(" --accept-risk {risk}"))
             .collect();
         commands.push(format!("synod quorum apply{of} --system {system}{risks}"));
     }
-    if input.led_from.as_ref() != Some(&best.region) {
-        commands.push(match keyspace {
-            Some(name) => format!("synod keyspace move {name} --home {}", best.region),
-            None => format!("synod move-leader --to {}", best.leader),
-        });
-    }
+    commands.extend(move_leader);
     let within = request.everywhere.map(|planned| planned.write_within / 1000);
     if let Some(within) = within.filter(|within| !input.reads.everywhere || *within != input.reads.write_within_ms) {
-        let name = keyspace.map_or(DEFAULT, String::as_str);
         let within = (within > 0).then(|| format!(" --max-write-delay {within}ms"));
         commands.push(format!(
             "synod keyspace reads {name} --local-reads{}",

@@ -19,6 +19,7 @@ pub mod discovery;
 pub mod estimate;
 pub mod keyspace_endpoints;
 pub mod keyspaces;
+pub mod leadership;
 #[cfg(test)]
 mod name_tests;
 pub mod placement;

@@ -56,6 +56,7 @@ impl StatusPublisher {
                 can_use_reserve: has_flag(NodeFlag::CanUseReserve),
                 compares_leases_by_index: member.node == self.fixed.node || has_flag(NodeFlag::ComparesLeasesByIndex),
                 slow: contacts.is_slow(member.node),
+                configured_reluctance: contacts.configured_reluctance(member.node, self.settings.reluctance),
                 round_trip_ms: round_trip.map(|time| time.as_secs_f64() * 1000.0),
                 chosen: progress.map(|progress| progress.chosen.0),
                 silent_for: progress.map(|progress| progress.heard),

@@ -1,9 +1,9 @@
 //! Derives the options of a group from the settings.
 
 use base::clock::unix_time;
-use control::leadership::base_reluctance;
 use engine::memory::QueueLimits;
 use paxos::{MemberId, Options};
+use quorum::succession::base_reluctance;
 use settings::Settings;
 use settings::restored::RESTORE_EPOCH;
 use status::NodeStatus;

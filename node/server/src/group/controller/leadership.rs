@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use base::audit::{Event, Outcome};
 use control::leadership::{
-    LeadershipActions, LeadershipController, LeadershipView, NodeCondition, Speed, TransferReason, base_reluctance,
-    is_removed,
+    LeadershipActions, LeadershipController, LeadershipView, NodeCondition, Speed, TransferReason, is_removed,
 };
 use engine::drain::TRANSFER_TIMEOUT;
 use engine::requests::RequestHandle;
 use engine::slow_node::{Candidate, SlowNodeMonitor};
 use paxos::PREFERRED_SUCCESSOR;
 use paxos::effect::Input;
+use quorum::succession::base_reluctance;
 use quorum::{Member, NodeId};
 use settings::Settings;
 use settings::keyspace::DEFAULT;

@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use control::verdict::{ToleranceCache, Verdict, judge};
 use quorum::planner::{FailureCounts, OutageReport, PlanError, PlanRequest, outage, plan};
+use quorum::succession::Leadership;
 use quorum::{NodeId, SystemSpec};
 use serde::{Deserialize, Serialize};
 
@@ -171,7 +172,7 @@ fn compare(survey: &ClusterSurvey, question: &WhatIfRequest, verdict: Option<Ver
 struct PlannerInput {
     least: PlanRequest,
     most: PlanRequest,
-    leader: Option<NodeId>,
+    leadership: Leadership,
     /// A pair of regions without a measured round-trip time, if any.
     unknown: Option<(String, String)>,
 }
@@ -198,6 +199,7 @@ impl PlannerInput {
         };
         let least = PlanRequest {
             everywhere: survey.everywhere(),
+            reluctance: survey.live.reluctance_settings(),
             ..PlanRequest::with_defaults(members, regions.clone(), filled(0))
         };
         let most = PlanRequest {
@@ -209,7 +211,7 @@ impl PlannerInput {
         PlannerInput {
             least,
             most,
-            leader: survey.leader(),
+            leadership: survey.live.leadership(),
             unknown: unknown.map(|(from, to)| (regions[from].clone(), regions[to].clone())),
         }
     }
@@ -222,7 +224,7 @@ impl PlannerInput {
         best_leader: Option<u64>,
     ) -> SystemRow {
         let told = system.and_then(|system| {
-            let compute = |request| outage(request, &system, self.leader, gone).map_err(|reason| reason.to_string());
+            let compute = |request| outage(request, &system, &self.leadership, gone).map_err(|it| it.to_string());
             let least = compute(&self.least)?;
             let most = if self.unknown.is_some() {
                 compute(&self.most)?
@@ -314,11 +316,12 @@ mod tests {
             electing: FailureCounts::default(),
             committing: FailureCounts::default(),
             commit_within: None,
+            reluctance: Default::default(),
         };
         PlannerInput {
             least: request(0),
             most: request(INFINITE_ROUND_TRIP),
-            leader: Some(NodeId(1)),
+            leadership: request(0).leadership_under(NodeId(1)),
             unknown: Some(("eu".to_owned(), "ap".to_owned())),
         }
     }

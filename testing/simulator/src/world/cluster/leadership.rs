@@ -7,10 +7,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use control::leadership::{LeadershipController, LeadershipView, NodeCondition, Speed, base_reluctance};
+use control::leadership::{LeadershipController, LeadershipView, NodeCondition, Speed};
 use paxos::effect::Input;
 use paxos::{PREFERRED_SUCCESSOR, ReplicaRole, RequestId, Status};
 use quorum::NodeSet;
+use quorum::succession::base_reluctance;
 use storage::machine::{Command, KeyspaceChange};
 use test_common::random::{Random, RandomStream};
 
