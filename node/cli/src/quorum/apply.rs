@@ -8,6 +8,7 @@ use anyhow::{Result, anyhow};
 use clap::Args;
 use client::admin_http::keyspace_of;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
+use client::survey::leadership;
 use control::export::{FileChange, Origin, check_settings_file};
 use formats::text;
 use quorum::{Configuration, SystemSpec};
@@ -19,7 +20,7 @@ use crate::change::learners::{PromotionAdvice, cluster_view};
 use crate::change::request::default_endpoints;
 use crate::change::{ConfigurationChange, ReconfigureOptions};
 use crate::configuration::target::{is_settings_file, string_value, system_text, target_with_chooser, with_system};
-use crate::output::{exit_code, invalid_usage};
+use crate::output::{exit_code, invalid_usage, print_step};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -140,10 +141,28 @@ fn apply_text(apply: &ApplyArgs, name: &str, text: &str) -> Result<()> {
         Some(advice) => advice.explain_risks(error, nodes),
         None => error,
     })?;
+    let keeps_goal = live.most_current().goal.is_some() && !sets_system;
+    if apply.dry_run {
+        if let Some(note) = describe_misplaced_leader(&live, &after, keeps_goal) {
+            eprintln!("note: {note}");
+        }
+    } else if let Ok(now) = ClusterStatus::fetch(&live.known_endpoints(nodes))
+        && let Some(note) = describe_misplaced_leader(&now, now.newest(), keeps_goal)
+    {
+        print_step("leader_misplaced", &format!("note: {note}"));
+    }
     if let Some(path) = apply.file.as_deref().filter(|_| !apply.dry_run) {
         update_origin(path, text, &requested, &live.known_endpoints(nodes));
     }
     Ok(())
+}
+
+/// Describes the leader if it is outside the region that `configuration` favours. A goal derives its system for the
+/// home, so then only that region counts.
+fn describe_misplaced_leader(live: &ClusterStatus, configuration: &Configuration, has_goal: bool) -> Option<String> {
+    let misplaced = live.find_misplaced_leader(configuration)?;
+    let keyspace = keyspace_of(&live.nodes[0].0).unwrap_or(DEFAULT);
+    (misplaced.is_home || !has_goal).then(|| leadership::describe(keyspace, &misplaced))
 }
 
 /// Fails if the file was exported from another log, or would undo later changes.
