@@ -13,7 +13,7 @@ route:
 # Prometheus that scrapes no other. The same holds for keyspaces; alerts about `default` have no such label.
 inhibit_rules:
   - source_matchers: ['alertname=~"SynodWritesStopped|SynodNoLeader"']
-    target_matchers: ['alertname=~"SynodConsensusSlow|SynodQuorumSlow|SynodCanaryFails|SynodRequestsWait"']
+    target_matchers: ['alertname=~"SynodConsensusSlow|SynodQuorumSlow|SynodVoterLate|SynodCanaryFails|SynodRequestsWait"']
     equal: [cluster, region, keyspace]
   - source_matchers: ['alertname="SynodNoLeader"']
     target_matchers: ['alertname="SynodWritesStopped"']

@@ -91,13 +91,21 @@ groups:
           summary: "The p99 latency of proposals to {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} from {{ $labels.region }} is {{ $value | humanizeDuration }}."
           runbook_url: dashboards/runbooks/SynodConsensusSlow.md
       - alert: SynodQuorumSlow
-        expr: "node:synod_phase2_duration_seconds:p99_rate5m > on (cluster, region, node) 2.5 * synod_quorum_round_trip_seconds{phase=\"2\"} + 0.05"
+        expr: "node_keyspace:synod_phase2_duration_seconds:p99_rate5m > on (cluster, region, node, keyspace) 2.5 * synod_quorum_round_trip_seconds{phase=\"2\"} + 0.05"
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "The p99 latency of quorums at the leader {{ $labels.node }} is {{ $value | humanizeDuration }}, far more than the round trips explain."
+          summary: "The p99 latency of quorums of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} at the leader {{ $labels.node }} is {{ $value | humanizeDuration }}, far more than the round trips explain."
           runbook_url: dashboards/runbooks/SynodQuorumSlow.md
+      - alert: SynodVoterLate
+        expr: "sum by (cluster, region, keyspace, peer_name) (rate(synod_quorum_late_total[5m])) / on (cluster, region, keyspace) group_left () sum by (cluster, region, keyspace) (rate(synod_phase_duration_seconds_count{phase=\"2\"}[5m])) > 0.5"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The vote of {{ $labels.peer_name }} delays {{ $value | humanizePercentage }} of the commits of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}."
+          runbook_url: dashboards/runbooks/SynodVoterLate.md
       - alert: SynodCanaryFails
         expr: "cluster_region:synod_probe_failures:ratio_rate5m > 0.1 or cluster_region_keyspace:synod_probe_failures:ratio_rate5m > 0.1"
         for: 5m

@@ -47,7 +47,7 @@ groups:
       - record: node:synod_journal_sync_seconds:p99_rate5m
         expr: "histogram_quantile(0.99, sum by (cluster, region, node, le) (rate(synod_journal_sync_seconds_bucket[5m])))"
       - record: node:synod_phase2_duration_seconds:p99_rate5m
-        expr: "histogram_quantile(0.99, sum by (cluster, region, node, le) (rate(synod_phase_duration_seconds_bucket{phase=\"2\"}[5m])))"
+        expr: "histogram_quantile(0.99, sum by (cluster, region, node, le) (rate(synod_phase_duration_seconds_bucket{phase=\"2\",keyspace=\"\"}[5m])))"
       - record: cluster:synod_probe_failures:ratio_rate5m
         expr: "sum by (cluster) (rate(synod_probe_requests_total{result=\"fail\",keyspace=\"\"}[5m])) / clamp_min(sum by (cluster) (rate(synod_probe_requests_total{keyspace=\"\"}[5m])), 1e-9)"
       - record: cluster:synod_quorum_available:max
@@ -74,5 +74,7 @@ groups:
         expr: "sum by (cluster, keyspace) (rate(synod_proposals_total{outcome=\"rejected\"}[5m])) / clamp_min(sum by (cluster, keyspace) (rate(synod_proposals_total[5m])), 1e-9)"
       - record: cluster_region_keyspace:synod_consensus_duration_seconds:p99_rate5m
         expr: "histogram_quantile(0.99, sum by (cluster, region, keyspace, le) (rate(synod_consensus_duration_seconds_bucket[5m])))"
+      - record: node_keyspace:synod_phase2_duration_seconds:p99_rate5m
+        expr: "histogram_quantile(0.99, sum by (cluster, region, node, keyspace, le) (rate(synod_phase_duration_seconds_bucket{phase=\"2\"}[5m])))"
       - record: cluster_keyspace:synod_quorum_available:max
         expr: "max by (cluster, keyspace) (synod_quorum_available{phase=\"2\"})"

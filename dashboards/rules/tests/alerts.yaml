@@ -838,6 +838,132 @@ tests:
         exp_samples:
           - value: 0
             labels: '{}'
+  - name: SynodQuorumSlow fires beside a keyspace that is well
+    interval: 1m
+    input_series:
+      - series: "synod_phase_duration_seconds_bucket{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\",le=\"0.25\"}"
+        values: "0x60"
+      - series: "synod_phase_duration_seconds_bucket{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\",le=\"0.32\"}"
+        values: "0+60x60"
+      - series: "synod_phase_duration_seconds_bucket{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\",le=\"+Inf\"}"
+        values: "0+60x60"
+      - series: "synod_quorum_round_trip_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\"}"
+        values: "0.07x60"
+      - series: "synod_phase_duration_seconds_bucket{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\",le=\"0.25\",keyspace=\"orders\"}"
+        values: "0x60"
+      - series: "synod_phase_duration_seconds_bucket{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\",le=\"0.32\",keyspace=\"orders\"}"
+        values: "0+60x60"
+      - series: "synod_phase_duration_seconds_bucket{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\",le=\"+Inf\",keyspace=\"orders\"}"
+        values: "0+60x60"
+      - series: "synod_quorum_round_trip_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\",keyspace=\"orders\"}"
+        values: "0.15x60"
+      - series: "synod_quorum_round_trip_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"1\",keyspace=\"orders\"}"
+        values: "0.01x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodQuorumSlow",alertstate="firing",keyspace=""}) > bool 0 unless on () ALERTS{alertname="SynodQuorumSlow",alertstate="firing",keyspace="orders"} or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodQuorumSlow fires for a keyspace alone
+    interval: 1m
+    input_series:
+      - series: "synod_phase_duration_seconds_bucket{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\",le=\"0.25\"}"
+        values: "0x60"
+      - series: "synod_phase_duration_seconds_bucket{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\",le=\"0.32\"}"
+        values: "0+60x60"
+      - series: "synod_phase_duration_seconds_bucket{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\",le=\"+Inf\"}"
+        values: "0+60x60"
+      - series: "synod_quorum_round_trip_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\"}"
+        values: "0.15x60"
+      - series: "synod_quorum_round_trip_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"1\"}"
+        values: "0.01x60"
+      - series: "synod_phase_duration_seconds_bucket{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\",le=\"0.25\",keyspace=\"orders\"}"
+        values: "0x60"
+      - series: "synod_phase_duration_seconds_bucket{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\",le=\"0.32\",keyspace=\"orders\"}"
+        values: "0+60x60"
+      - series: "synod_phase_duration_seconds_bucket{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\",le=\"+Inf\",keyspace=\"orders\"}"
+        values: "0+60x60"
+      - series: "synod_quorum_round_trip_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\",keyspace=\"orders\"}"
+        values: "0.07x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodQuorumSlow",alertstate="firing",keyspace="orders"}) > bool 0 unless on () ALERTS{alertname="SynodQuorumSlow",alertstate="firing",keyspace=""} or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodVoterLate fires
+    interval: 1m
+    input_series:
+      - series: "synod_quorum_late_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",peer=\"2\",peer_name=\"n2\"}"
+        values: "0+50x60"
+      - series: "synod_quorum_late_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",peer=\"3\",peer_name=\"n3\"}"
+        values: "0x60"
+      - series: "synod_phase_duration_seconds_count{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\"}"
+        values: "0+60x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodVoterLate",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodVoterLate silent
+    interval: 1m
+    input_series:
+      - series: "synod_quorum_late_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",peer=\"2\",peer_name=\"n2\"}"
+        values: "0+20x60"
+      - series: "synod_quorum_late_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",peer=\"3\",peer_name=\"n3\"}"
+        values: "0+20x60"
+      - series: "synod_phase_duration_seconds_count{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\"}"
+        values: "0+60x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodVoterLate",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 0
+            labels: '{}'
+  - name: SynodVoterLate fires beside a keyspace that is well
+    interval: 1m
+    input_series:
+      - series: "synod_quorum_late_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",peer=\"2\",peer_name=\"n2\"}"
+        values: "0+50x60"
+      - series: "synod_quorum_late_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",peer=\"3\",peer_name=\"n3\"}"
+        values: "0x60"
+      - series: "synod_phase_duration_seconds_count{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\"}"
+        values: "0+60x60"
+      - series: "synod_quorum_late_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",peer=\"2\",peer_name=\"n2\",keyspace=\"orders\"}"
+        values: "0+20x60"
+      - series: "synod_quorum_late_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",peer=\"3\",peer_name=\"n3\",keyspace=\"orders\"}"
+        values: "0+20x60"
+      - series: "synod_phase_duration_seconds_count{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\",keyspace=\"orders\"}"
+        values: "0+60x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodVoterLate",alertstate="firing",keyspace=""}) > bool 0 unless on () ALERTS{alertname="SynodVoterLate",alertstate="firing",keyspace="orders"} or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodVoterLate fires for a keyspace alone
+    interval: 1m
+    input_series:
+      - series: "synod_quorum_late_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",peer=\"2\",peer_name=\"n2\"}"
+        values: "0+20x60"
+      - series: "synod_quorum_late_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",peer=\"3\",peer_name=\"n3\"}"
+        values: "0+20x60"
+      - series: "synod_phase_duration_seconds_count{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\"}"
+        values: "0+60x60"
+      - series: "synod_quorum_late_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",peer=\"2\",peer_name=\"n2\",keyspace=\"orders\"}"
+        values: "0+50x60"
+      - series: "synod_quorum_late_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",peer=\"3\",peer_name=\"n3\",keyspace=\"orders\"}"
+        values: "0x60"
+      - series: "synod_phase_duration_seconds_count{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",phase=\"2\",keyspace=\"orders\"}"
+        values: "0+60x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodVoterLate",alertstate="firing",keyspace="orders"}) > bool 0 unless on () ALERTS{alertname="SynodVoterLate",alertstate="firing",keyspace=""} or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 1
+            labels: '{}'
   - name: SynodCanaryFails fires
     interval: 1m
     input_series:
