@@ -27,12 +27,12 @@ class Counters(NamedTuple):
     operations: int
 
 
-def compile_library(directory: Path) -> Path:
-    library = directory / "simulated_disk.so"
-    command = ["cc", "-shared", "-fPIC", "-O2", "-o", str(library), str(SOURCE), "-ldl"]
+def compile_library(directory: Path, source: Path = SOURCE) -> Path:
+    library = directory / f"{source.stem}.so"
+    command = ["cc", "-shared", "-fPIC", "-O2", "-o", str(library), str(source), "-ldl"]
     done = subprocess.run(command, capture_output=True, text=True)
     if done.returncode != 0:
-        raise Failed(f"cannot compile {SOURCE.name}: {done.stderr.strip()}")
+        raise Failed(f"cannot compile {source.name}: {done.stderr.strip()}")
     return library
 
 
