@@ -5,11 +5,7 @@ const write = new TextEncoder();
 
 export const fromBase64 = (text) => Uint8Array.from(atob(text ?? ""), (letter) => letter.charCodeAt(0));
 
-export function toBase64(bytes) {
-  let letters = "";
-  for (const byte of bytes) letters += String.fromCharCode(byte);
-  return btoa(letters);
-}
+export const toBase64 = (bytes) => btoa(latin1(bytes));
 
 /** Converts a key that the user has typed to bytes. An escape such as `\x00` stands for one byte. */
 export function typed(text) {
@@ -18,19 +14,51 @@ export function typed(text) {
   return Uint8Array.from(bytes.flat());
 }
 
-/** Converts bytes to text for display. Invisible characters and binary data are escaped. */
-export function shown(bytes) {
-  let text;
+/** The scripts in which a joiner or a non-joiner is part of the spelling. */
+const JOINING_SCRIPTS = [
+  "Arab",
+  "Syrc",
+  "Deva",
+  "Beng",
+  "Guru",
+  "Gujr",
+  "Orya",
+  "Taml",
+  "Telu",
+  "Knda",
+  "Mlym",
+  "Sinh",
+];
+const JOINING = `[[${JOINING_SCRIPTS.map((script) => `\\p{sc=${script}}`).join("")}]&&[\\p{L}\\p{M}]]`;
+/** Sequences whose invisible characters have a visible effect. */
+const LEGIBLE = String.raw`\p{RGI_Emoji}|(?<=${JOINING})[\u200c\u200d](?=${JOINING})`;
+/** Invisible characters, unusual spaces, and a backslash that would be read as an escape. */
+const ILLEGIBLE = String.raw`[[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}]--[ \t\n]]|\\(?=x\p{AHex}{2})`;
+/** White space other than one space between words, and an accent that is not composed with its letter. */
+const AMBIGUOUS = String.raw`[\t\n]|(?<!\S) | (?!\S)|(?<=[A-Za-z])\p{M}`;
+
+const IN_VALUES = new RegExp(`(${LEGIBLE})|${ILLEGIBLE}`, "gv");
+const IN_KEYS = new RegExp(`(${LEGIBLE})|${ILLEGIBLE}|${AMBIGUOUS}`, "gv");
+
+/** Converts a key to text. Keys that differ only in invisible characters look different, and `typed` restores them. */
+export const keyText = (bytes) => escaped(bytes, IN_KEYS);
+
+/** Converts a value to text, which keeps its lines and its indentation. */
+export const valueText = (bytes) => escaped(bytes, IN_VALUES);
+
+/** Escapes what `pattern` matches outside its group. In binary data, it also escapes all bytes that are not ASCII. */
+function escaped(bytes, pattern) {
+  const escape = (text, encode) =>
+    text.replace(pattern, (match, legible) => legible ?? encode(match).map(hex).join(""));
   try {
-    text = read.decode(bytes);
+    return escape(read.decode(bytes), (match) => [...write.encode(match)]);
   } catch {
-    return [...bytes].map((byte) => (byte > 31 && byte < 127 ? String.fromCharCode(byte) : hex(byte))).join("");
+    const encode = (match) => [...match].map((letter) => letter.charCodeAt(0));
+    return escape(latin1(bytes), encode).replace(/[\x80-\xff]/g, (letter) => hex(letter.charCodeAt(0)));
   }
-  // Escape control characters, and characters that change the direction of text.
-  return text.replace(/[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]/g, (sign) =>
-    [...write.encode(sign)].map(hex).join(""),
-  );
 }
+
+const latin1 = (bytes) => Array.from(bytes, (byte) => String.fromCharCode(byte)).join("");
 
 const hex = (byte) => `\\x${byte.toString(16).padStart(2, "0")}`;
 

@@ -1,173 +1,158 @@
-// The map: regions placed at distances that reflect their round-trip times, and the quorum that the last commit used.
+// The map: regions at distances that reflect their round-trip times, and the quorum that the last commit used.
 
 import { draw, html, svg } from "./dom.js";
-import { describeLink, failedLinks } from "./links.js";
-import { places } from "./places.js";
-import { absence, count, millis, votes } from "./words.js";
+import { LINE, MAX_LINKED_REGIONS, PADDING, ROW, SYMBOL, layout } from "./layout.js";
+import { absence, count, list, millis, votes } from "./words.js";
 
-const DOT = 11;
-/** With more regions than this, only the leader's links are drawn, and their round trips are shown next to the region names. */
-const CROWDED = 3;
-/** The space for a label between two regions. */
-const GAP = 40;
+/** The radius of a node's symbol. */
+const DOT = 8;
+/** The maximum distance of a failed link's control point from the straight line. */
+const MAX_BEND = 80;
+/** With more regions, lines would pass behind other regions, and seem to end there. */
+const MAX_REGIONS_WITH_LINES = 5;
 
-/** Returns the distance of a region's nodes from its centre. */
-const ring = (nodes) => (nodes < 2 ? 0 : Math.max(DOT * 1.7, (nodes * DOT * 2.7) / (2 * Math.PI)));
+const KINDS = {
+  voted: "voted for the last commit",
+  leads: "leader",
+  idle: "not waited for",
+  down: "does not respond, or does not vote",
+  unknown: "state unknown",
+  away: "simulated failure",
+};
+const LINK_KINDS = { detoured: "link down, with a detour", severed: "link down, without a detour" };
 
-function layout(view, width) {
-  const regions = view.regions.map((name) => ({ name, members: view.members.filter((member) => member.region === name) }));
-  const widest = Math.max(...regions.map((region) => ring(region.members.length))) + 2.4 * DOT;
-  const side = Math.min(width / 2 - 1, Math.max(widest + 8, 62));
-  const spots = places(view.round_trips_ms);
-  const flat = spots.every(([, y]) => y === spots[0][1]);
-  const tall = Math.max(width * 0.6, 4 * widest + 110, 300, regions.length * (width < 500 ? 84 : 62));
-  const height = Math.round(flat ? 2 * widest + 60 : Math.min(tall, 620));
-  regions.forEach((region, index) => {
-    const [x, y] = spots[index];
-    region.x = side + x * (width - 2 * side);
-    region.y = widest + 26 + y * (height - 2 * widest - 52);
-    region.radius = ring(region.members.length) + 2.1 * DOT;
-  });
-  part(regions, { left: side, right: width - side, top: widest + 26, bottom: height - widest - 26 });
-  for (const region of regions) {
-    region.above = region.y < height / 2 && regions.length > 1 && !flat;
-    region.members.forEach((member, place) => {
-      const angle = (2 * Math.PI * place) / region.members.length + Math.PI;
-      const away = ring(region.members.length);
-      region.members[place] = { ...member, x: region.x + away * Math.cos(angle), y: region.y + away * Math.sin(angle) };
-    });
-  }
-  return { regions, height };
-}
-
-/** Pushes regions apart that would overlap each other or a label. */
-function part(regions, { left, right, top, bottom }) {
-  const within = (value, from, to) => Math.min(Math.max(value, from), Math.max(from, to));
-  for (let round = 0; round < 80; round += 1) {
-    for (const [index, one] of regions.entries()) {
-      for (const other of regions.slice(index + 1)) {
-        const far = Math.hypot(other.x - one.x, other.y - one.y) || 1;
-        const push = (one.radius + other.radius + GAP - far) / 2;
-        if (push <= 0) continue;
-        const [x, y] = [((other.x - one.x) / far) * push, ((other.y - one.y) / far) * push];
-        Object.assign(one, { x: within(one.x - x, left, right), y: within(one.y - y, top, bottom) });
-        Object.assign(other, { x: within(other.x + x, left, right), y: within(other.y + y, top, bottom) });
-      }
-    }
-  }
-}
+const failedLinks = (view) => view.verdict?.failed_links ?? [];
+const linkKind = ({ via }) => (via.length ? "detoured" : "severed");
 
 /** Returns the leader and the voters of the last commit, or the predicted ones if failures are simulated. */
-function quorum(view, gone, told) {
-  if (gone.size || view.no_writes) return { leader: told?.leader, voters: told?.quorum ?? [] };
+function quorum({ view, gone, told }) {
+  if (view.outdated) return { leader: null, voters: [] };
+  if (gone.size || !view.now.writes) return { leader: told?.leader, voters: told?.quorum ?? [] };
   return { leader: view.leader, voters: view.last_commit?.voters ?? told?.quorum ?? [] };
 }
 
 /** An SVG button that works with the mouse and the keyboard. */
-function button(act, label, pressed, stay, ...children) {
-  const key = (event) => {
+function button(key, label, pressed, act, ...children) {
+  const keydown = (event) => {
     if (event.key !== "Enter" && event.key !== " ") return;
     event.preventDefault();
     act();
   };
-  return svg("g", { role: "button", tabindex: 0, "aria-label": label, "aria-pressed": String(pressed), "data-stay": stay, click: act, keydown: key }, svg("title", null, label), ...children);
+  const aria = { role: "button", "aria-label": label, "aria-pressed": String(pressed) };
+  return svg("g", { ...aria, tabindex: 0, "data-key": key, click: act, keydown }, svg("title", null, label), children);
 }
 
-function ways(view, regions, { leader, voters }) {
-  const home = regions.findIndex((region) => region.members.some((member) => member.node === leader));
-  const pairs = regions.flatMap((from, a) => regions.slice(a + 1).map((to, b) => [a, a + 1 + b, from, to]));
-  const used = (region) => region.members.some((member) => voters.includes(member.node));
-  const drawn = pairs.filter(([a, b]) => regions.length <= CROWDED || a === home || b === home);
-  const lines = drawn.map(([a, b, from, to]) => {
-    const strong = (a === home && used(to)) || (b === home && used(from));
-    return svg("line", { x1: from.x, y1: from.y, x2: to.x, y2: to.y, class: strong ? "way used" : "way" });
-  });
-  const there = (region) => region.members.some((member) => member.up);
-  const named = regions.length > CROWDED ? [] : drawn.filter(([, , from, to]) => there(from) && there(to));
-  const labels = named.map(([a, b, from, to]) => {
-    const trip = view.round_trips_ms[a][b] ?? view.round_trips_ms[b][a];
-    return svg("text", { x: (from.x + to.x) / 2, y: (from.y + to.y) / 2 + 4, class: "trip" }, trip === null ? "not measured" : millis(trip));
-  });
-  return [lines, labels];
+/** Returns the round-trip time between two regions as text, or null if it is unknown. */
+function roundTrip(view, from, to) {
+  const [a, b] = [from, to].map(({ name }) => view.regions.indexOf(name));
+  const trip = view.round_trips_ms[a][b] ?? view.round_trips_ms[b][a];
+  const respond = [from, to].every(({ members }) => members.some(({ up }) => up));
+  return trip !== null && respond ? millis(trip) : null;
 }
 
-const linkKind = ({ via }) => (via.length ? "detoured" : "severed");
+function lines(regions, origin, voters) {
+  if (regions.length > MAX_REGIONS_WITH_LINES) return [];
+  const pairs = regions.flatMap((from, index) => regions.slice(index + 1).map((to) => [from, to]));
+  const hasVoter = ({ members }) => members.some(({ node }) => voters.includes(node));
+  return pairs
+    .filter((pair) => regions.length <= MAX_LINKED_REGIONS || pair.includes(origin))
+    .map((pair) => {
+      const [from, to] = pair.map(({ centre }) => centre);
+      const used = pair.includes(origin) && hasVoter(pair.find((end) => end !== origin));
+      return svg("line", { x1: from.x, y1: from.y, x2: to.x, y2: to.y, class: used ? "way used" : "way" });
+    });
+}
 
 /** Draws a failed link as a curve between its nodes, so that it does not cover the line between their regions. */
-function failedLink(link, regions) {
-  const members = regions.flatMap((region) => region.members);
+function failedLink(link, members) {
   const [from, to] = link.between.map((name) => members.find((member) => member.name === name));
   if (!from || !to) return null;
-  const length = Math.hypot(to.x - from.x, to.y - from.y) || 1;
-  const bend = Math.min(length, 2 * GAP) / length;
+  const bend = Math.min(1, MAX_BEND / Math.hypot(to.x - from.x, to.y - from.y));
   const [x, y] = [(from.x + to.x) / 2 + (to.y - from.y) * bend, (from.y + to.y) / 2 - (to.x - from.x) * bend];
-  return svg("path", { class: `link ${linkKind(link)}`, role: "img", d: `M${from.x} ${from.y}Q${x} ${y} ${to.x} ${to.y}` }, svg("title", null, describeLink(link)));
+  const detour = link.via.length ? `with a detour through ${list(link.via)}` : "without a detour";
+  const path = `M${from.x} ${from.y}Q${Math.max(x, 0)} ${Math.max(y, 0)} ${to.x} ${to.y}`;
+  const title = svg("title", null, `The link between ${list(link.between)} is down, ${detour}`);
+  return svg("path", { class: `link ${linkKind(link)}`, role: "img", d: path }, title);
 }
 
-function node(member, { leader, voters }, gone, act) {
-  const away = gone.has(member.node);
-  const kinds = [member.part, !votes(member) && "down", away && "away", voters.includes(member.node) && "voted", member.node === leader && "leads"];
-  const state = !votes(member) ? absence(member) : member.node === leader ? "leader" : member.part === "learner" ? "learner" : "follower";
-  const label = `${member.name}, ${away ? "simulated failure: restore" : `${state}: simulate failure`}`;
-  const cross = (!votes(member) || away) && svg("path", { class: "cross", d: `M${member.x - 4} ${member.y - 4}l8 8m0-8l-8 8` });
+/** Returns the key of `KINDS` that describes a member. */
+function kindOf(member, { view, gone, voters }) {
+  if (gone.has(member.node)) return "away";
+  if (view.outdated) return "unknown";
+  if (!votes(member)) return "down";
+  return voters.includes(member.node) ? "voted" : "idle";
+}
+
+function node(member, box, scene, toggle) {
+  const { x, y } = member;
+  const kind = kindOf(member, scene);
+  const leads = member.node === scene.leader;
+  const role = leads ? "leader" : member.part === "learner" ? "learner" : "follower";
+  const state = { down: absence(member), unknown: KINDS.unknown }[kind] ?? role;
+  const label = `${member.name}, ${kind === "away" ? "simulated failure: restore" : `${state}: simulate failure`}`;
   return button(
-    () => act([member]), label, away, `node-${member.node}`,
-    svg("circle", { class: "touch", cx: member.x, cy: member.y, r: DOT * 1.6 }),
-    member.node === leader && svg("circle", { class: "crown", cx: member.x, cy: member.y, r: DOT + 4 }),
-    svg("circle", { class: `node ${kinds.filter(Boolean).join(" ")}`, cx: member.x, cy: member.y, r: DOT }),
-    cross,
+    `node-${member.node}`,
+    label,
+    kind === "away",
+    () => toggle([member]),
+    svg("rect", { class: "touch", x: box.x + 4, y: y - ROW / 2, width: box.width - 8, height: ROW, rx: 6 }),
+    leads && svg("circle", { class: "crown", cx: x, cy: y, r: DOT + 3.5, "data-key": "crown" }),
+    svg("circle", { class: `node ${member.part} ${kind}`, cx: x, cy: y, r: DOT }),
+    ["down", "away"].includes(kind) && svg("path", { class: "cross", d: `M${x - 3} ${y - 3}l6 6m0-6l-6 6` }),
+    svg("text", { class: "member", x: box.x + PADDING + SYMBOL, y }, member.label.text),
   );
 }
 
-/** Returns the round-trip time to the leader's region, for maps that are too crowded to label the links. */
-function distance(view, regions, name, leader) {
-  const home = view.members.find((member) => member.node === leader)?.region;
-  const [a, b] = [home, name].map((region) => view.regions.indexOf(region));
-  const trip = regions.length > CROWDED && home && home !== name ? view.round_trips_ms[a][b] ?? view.round_trips_ms[b][a] : null;
-  return trip === null ? "" : `  ${millis(trip)}`;
-}
-
-/** The region's name, beside it and within the map. */
-function title({ name, x, y, radius, above }, far, width) {
-  const half = Math.min(width / 2, 4 * (name.length + far.length));
-  const middle = Math.min(Math.max(x, half), width - half);
-  return svg("text", { x: middle, y: above ? y - radius - 9 : y + radius + 19, class: "name" }, name, far && svg("tspan", null, far));
-}
-
-function region({ name, members, x, y, radius }, gone, act) {
+function region({ name, title, members, x, y, width, height }, subtitle, gone, toggle) {
   const away = members.every((member) => gone.has(member.node));
-  const label = `Region ${name}, ${count(members.length, "node")}${away ? ", simulated failure: restore" : ": simulate failure"}`;
+  const action = away ? ", simulated failure: restore" : ": simulate failure";
+  const label = `Region ${name}, ${count(members.length, "node")}${action}`;
+  const line = (index, kind, text) =>
+    svg("text", { class: kind, x: x + PADDING, y: y + PADDING + (index + 0.5) * LINE }, text);
   return button(
-    () => act(members), label, away, `region-${name}`,
-    svg("circle", { class: away ? "region away" : "region", cx: x, cy: y, r: radius }),
+    `region-${name}`,
+    label,
+    away,
+    () => toggle(members),
+    svg("rect", { class: away ? "region away" : "region", x, y, width, height, rx: 12 }),
+    line(0, "name", title.text),
+    subtitle && line(1, "distance", subtitle),
   );
 }
 
-const KINDS = [["voted", "voted for the last commit"], ["leads", "leader"], ["", "not waited for"], ["down", "does not respond, or does not vote"], ["away", "simulated failure"]];
-const LINK_KINDS = [["detoured", "link down, with a detour"], ["severed", "link down, without a detour"]];
-
-function legend(view, gone) {
-  const shown = KINDS.filter(([kind]) => (kind === "down" ? !view.members.every(votes) : kind === "away" ? gone.size > 0 : true));
-  const words = shown.map(([kind, text]) => html("span", { class: `key ${kind}` }, gone.size && kind === "voted" ? "would vote first" : text));
-  const links = LINK_KINDS.filter(([kind]) => failedLinks(view).some((link) => linkKind(link) === kind));
-  return [...words, ...links.map(([kind, text]) => html("span", { class: `key link ${kind}` }, text))];
+function legend(scene, hasLabels) {
+  const { view, gone } = scene;
+  const shown = new Set([scene.leader && "leads", ...view.members.map((member) => kindOf(member, scene))]);
+  const links = new Set(failedLinks(view).map(linkKind));
+  const names = gone.size ? { ...KINDS, voted: "would vote first" } : KINDS;
+  return [
+    Object.entries(names).map(([kind, text]) => shown.has(kind) && html("span", { class: `key ${kind}` }, text)),
+    [...links].map((kind) => html("span", { class: `key link ${kind}` }, LINK_KINDS[kind])),
+    !hasLabels && scene.leader && html("small", null, "Times are round trips to the leader's region."),
+  ];
 }
 
-/** Draws the map. `act` is called with the members whose simulated failure is toggled. */
-export function showMap(root, below, { view, gone, told }, act) {
+/** Draws the map. `toggle` is called with the members whose simulated failure is switched on or off. */
+export function showMap(root, below, state, toggle) {
   const width = Math.floor(root.clientWidth);
   if (!width) return;
-  const voting = quorum(view, gone, told);
-  const seen = view.members.map(({ node, name, region, part, up, abstains }) => [node, name, region, part, up, abstains]);
-  const trips = view.round_trips_ms.map((row) => row.map(millis));
-  const links = failedLinks(view).map(({ between, via }) => ({ between, via }));
-  draw(root, [width, seen, trips, links, voting, [...gone]], () => {
-    const { regions, height } = layout(view, width);
-    const [lines, labels] = ways(view, regions, voting);
-    const circles = regions.map((one) => region(one, gone, act));
-    const titles = regions.map((one) => title(one, distance(view, regions, one.name, voting.leader), width));
-    const nodes = regions.flatMap((one) => one.members.map((member) => node(member, voting, gone, act)));
-    return svg("svg", { viewBox: `0 0 ${width} ${height}`, width, height, role: "group", "aria-label": "Regions and their nodes" }, lines, circles, links.map((link) => failedLink(link, regions)), labels, titles, nodes);
-  });
-  draw(below, [view.members.every(votes), gone.size > 0, links], () => legend(view, gone));
+  const scene = { ...state, ...quorum(state) };
+  const { view, gone, leader, voters } = scene;
+  const { fontSize, fontFamily } = getComputedStyle(root);
+  const { regions, labels, height } = layout(view, { width, font: `${fontSize} ${fontFamily}` });
+  const members = regions.flatMap((box) => box.members);
+  const origin = regions.find((box) => box.members.some((member) => member.node === leader));
+  const subtitle = (box) => (labels || !origin ? null : box === origin ? "leader" : roundTrip(view, origin, box));
+
+  const picture = svg(
+    "svg",
+    { viewBox: `0 0 ${width} ${height}`, height, role: "group", "aria-label": "Regions and their nodes" },
+    lines(regions, origin, voters),
+    regions.map((box) => region(box, subtitle(box), gone, toggle)),
+    failedLinks(view).map((link) => failedLink(link, members)),
+    labels?.map(({ from, to, centre }) => svg("text", { ...centre, class: "trip" }, roundTrip(view, from, to))),
+    regions.map((box) => box.members.map((member) => node(member, box, scene, toggle))),
+  );
+  draw(root, picture);
+  draw(below, legend(scene, labels !== null));
 }

@@ -1,14 +1,15 @@
 // The state of each node, and the commands that change it.
 
-import { command, draw, html } from "./dom.js";
+import { cell, commands, draw, html, table } from "./dom.js";
 import { absence, count, rate, size, span, votes } from "./words.js";
 
 /** The state of a node in a few words. */
-function notes(member) {
+function notes(view, member) {
   const { page } = member;
+  if (view.outdated) return member.node === view.node ? ["bad", view.outdated.state] : ["warn", "unknown"];
   if (!votes(member)) return ["bad", absence(member) + (member.on_leave ? ", in maintenance" : "")];
   if (member.on_leave && !page?.draining) return ["warn", "in maintenance: may stop"];
-  if (!page) return ["", "up; its admin port is not reachable from here"];
+  if (!page) return ["", "up; reports no details"];
   if (page.catching_up) return ["warn", `catching up, ${page.catching_up.percent} %`];
   if (page.draining) return ["warn", "draining"];
   if (page.handing_over) return ["warn", "transferring leadership"];
@@ -24,17 +25,23 @@ function role(view, member) {
 
 function row(view, member) {
   const { page } = member;
-  const [kind, text] = notes(member);
-  const cell = (name, value) => html("td", { "data-name": name }, value);
+  const memory = page?.memory;
+  const [kind, text] = notes(view, member);
   return html(
-    "tr", null,
-    html("th", { scope: "row" }, member.name, html("small", null, `${member.region}${member.zone === member.region ? "" : `, ${member.zone}`}`)),
-    html("td", { "data-name": "state", class: kind }, text),
+    "tr",
+    { "data-key": member.node },
+    html(
+      "th",
+      { scope: "row" },
+      member.name,
+      html("small", null, `${member.region}${member.zone === member.region ? "" : `, ${member.zone}`}`),
+    ),
+    cell("state", text, kind),
     cell("role", role(view, member)),
     cell("requests", page ? rate(page.requests_per_second) : "–"),
     cell("data", page ? size(page.store_bytes) : "–"),
     cell("disk free", page?.disk.total_bytes ? size(page.disk.free_bytes) : "–"),
-    cell("memory budget", page?.memory ? `${size(page.memory.used_bytes)} of ${size(page.memory.budget_bytes)}` : "–"),
+    cell("memory budget", memory ? `${size(memory.used_bytes)} of ${size(memory.budget_bytes)}` : "–"),
     cell("uptime", page ? span(page.uptime_seconds) : "–"),
     cell("version", page?.version ?? "–"),
   );
@@ -49,15 +56,6 @@ const COMMANDS = [
 ];
 
 export function showNodes(root, view) {
-  if (!root.hasChildNodes()) {
-    // Draw the commands only once, so that a text selection survives updates of the table.
-    const commands = COMMANDS.flatMap(([purpose, line]) => [html("p", { class: "quiet" }, purpose), command(line)]);
-    root.append(
-      html("div", { class: "wide", tabindex: 0, role: "region", "aria-label": "Nodes" }),
-      html("details", null, html("summary", null, "Commands for nodes"), ...commands),
-    );
-  }
-  draw(root.firstChild, [view.members.map((member) => row(view, member).textContent), view.leader], () =>
-    html("table", { class: "nodes" }, html("thead", null, html("tr", null, ...HEADS.map((head) => html("th", { scope: "col" }, head)))), html("tbody", null, view.members.map((member) => row(view, member)))),
-  );
+  const rows = view.members.map((member) => row(view, member));
+  draw(root, table("Nodes", HEADS, rows), commands("Commands for nodes", COMMANDS));
 }

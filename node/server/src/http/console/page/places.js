@@ -15,7 +15,9 @@ export function places(trips) {
   const before = last.length === trips.length ? last : trips;
   last = trips.map((row, a) => row.map((trip, b) => trip ?? trips[b][a] ?? before[a][b]));
   const wanted = distances(last);
-  const same = wanted.length === kept.wanted.length && wanted.every((row, a) => row.every((way, b) => Math.abs(way - kept.wanted[a][b]) < SAME));
+  const same =
+    wanted.length === kept.wanted.length &&
+    wanted.every((row, a) => row.every((way, b) => Math.abs(way - kept.wanted[a][b]) < SAME));
   if (!same) kept = { wanted, places: fitted(turned(spread(wanted))) };
   return kept.places;
 }
@@ -48,7 +50,10 @@ function turned(points) {
   const centred = points.map(([x, y]) => [x - middle[0], y - middle[1]]);
   const [xx, xy, yy] = centred.reduce(([a, b, c], [x, y]) => [a + x * x, b + x * y, c + y * y], [0, 0, 0]);
   const angle = Math.atan2(2 * xy, xx - yy) / 2;
-  const flat = centred.map(([x, y]) => [x * Math.cos(angle) + y * Math.sin(angle), y * Math.cos(angle) - x * Math.sin(angle)]);
+  const flat = centred.map(([x, y]) => [
+    x * Math.cos(angle) + y * Math.sin(angle),
+    y * Math.cos(angle) - x * Math.sin(angle),
+  ]);
   const [left, up] = [0, 1].map((axis) => (flat[0][axis] > 0 ? -1 : 1));
   return flat.map(([x, y]) => [x * left, y * up]);
 }
@@ -58,8 +63,10 @@ function fitted(points) {
     const values = points.map((point) => point[axis]);
     return [Math.min(...values), Math.max(...values)];
   });
-  return points.map((point) => point.map((value, axis) => {
-    const [from, to] = bounds[axis];
-    return to - from < 1e-3 ? 0.5 : (value - from) / (to - from);
-  }));
+  return points.map((point) =>
+    point.map((value, axis) => {
+      const [from, to] = bounds[axis];
+      return to - from < 1e-3 ? 0.5 : (value - from) / (to - from);
+    }),
+  );
 }

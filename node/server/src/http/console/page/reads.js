@@ -1,6 +1,6 @@
 // The trade-off of local reads in each region: faster reads against slower writes.
 
-import { draw, html, table } from "./dom.js";
+import { cell, draw, foldedTable, html } from "./dom.js";
 import { micros, rate } from "./words.js";
 
 /** The current latencies, and in small print those of the other read mode. */
@@ -8,15 +8,31 @@ function waits(region, everywhere, trade) {
   const ways = [trade?.at_leader, trade?.everywhere];
   const [now, other] = everywhere ? ways.reverse() : ways;
   const told = (way) => `read ${micros(way?.read)}, write ${micros(way?.write)}`;
-  return html("td", { "data-name": region }, html("div", null, told(now), html("small", null, everywhere ? "at the leader:" : "with local reads:"), html("small", null, told(other))));
+  return cell(
+    region,
+    html(
+      "div",
+      null,
+      told(now),
+      html("small", null, everywhere ? "at the leader:" : "with local reads:"),
+      html("small", null, told(other)),
+    ),
+  );
 }
 
 function row({ keyspace, everywhere, writes_per_second, regions: trades }, regions) {
   return html(
-    "tr", null,
+    "tr",
+    { "data-key": keyspace },
     html("th", { scope: "row" }, keyspace, html("small", null, `writes: ${rate(writes_per_second)}`)),
-    html("td", { "data-name": "read" }, everywhere ? "local" : "at the leader"),
-    ...regions.map((region) => waits(region, everywhere, trades.find((trade) => trade.region === region))),
+    cell("read", everywhere ? "local" : "at the leader"),
+    ...regions.map((region) =>
+      waits(
+        region,
+        everywhere,
+        trades.find((trade) => trade.region === region),
+      ),
+    ),
   );
 }
 
@@ -24,5 +40,5 @@ function row({ keyspace, everywhere, writes_per_second, regions: trades }, regio
 export function showReads(section, root, { reads, regions }) {
   section.hidden = regions.length < 2 && !reads.some((keyspace) => keyspace.everywhere);
   const rows = reads.map((keyspace) => row(keyspace, regions));
-  draw(root, rows.map((line) => line.textContent), () => table("Reads", ["keyspace", "read", ...regions], rows));
+  draw(root, foldedTable("Reads", ["keyspace", "read", ...regions], rows));
 }

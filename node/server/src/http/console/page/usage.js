@@ -1,10 +1,12 @@
-// Which keys fill a keyspace, and which clients load it. The node has escaped all names.
+// Which keys fill a keyspace, and which clients load it.
 
-import { report } from "./ask.js";
-import { draw, html, table } from "./dom.js";
-import { showLogin } from "./login.js";
+import { NoResponseError, report } from "./ask.js";
+import { keyText, typed } from "./bytes.js";
+import { cell, draw, html, offerKeyspaces, table } from "./dom.js";
+import { showFailure } from "./login.js";
 import { remote } from "./placement.js";
-import { count, list, rate, size } from "./words.js";
+import { onLoginEnd, onRefusal } from "./session.js";
+import { capital, count, list, rate, size } from "./words.js";
 
 const SAMPLE_SECONDS = 5;
 const ROWS = 10;
@@ -15,18 +17,31 @@ const part = (name) => document.getElementById(`usage-${name}`);
 let cluster = null;
 /** Cancels the running scan or sample. */
 let running = null;
+/** Why the last scan or sample has failed. */
+let failure = null;
 
 const note = (text) => html("p", { class: "quiet" }, text);
 const warning = (text) => html("p", { class: "warn" }, text);
-const prefixName = ({ name }) => name || "(no prefix)";
+/** Converts a name that the node has escaped to the form that the key browser shows. */
+const keyName = ({ name }) => keyText(typed(name));
+const prefixName = (row) => keyName(row) || "(no prefix)";
 
 /** Creates a table. `columns` maps each heading to the function that formats its cell. */
-function rowsTable(title, rows, nameOf, columns) {
+function rowsTable(title, subject, rows, nameOf, columns) {
   const heads = Object.keys(columns);
-  const row = (numbers) => html("tr", null,
-    html("th", { scope: "row", class: "long" }, html("code", null, nameOf(numbers))),
-    heads.map((head) => html("td", { "data-name": head }, columns[head](numbers))));
-  return rows.length > 0 && table(title, [title, ...heads], rows.slice(0, ROWS).map(row));
+  const row = (numbers) =>
+    html(
+      "tr",
+      null,
+      html("th", { scope: "row", class: "long" }, html("code", { class: "key-name" }, nameOf(numbers))),
+      heads.map((head) => cell(head, columns[head](numbers))),
+    );
+  return (
+    rows.length > 0 && [
+      html("h3", null, capital(title)),
+      table(title, [subject, ...heads], rows.slice(0, ROWS).map(row)),
+    ]
+  );
 }
 
 function storageView({ total, revision, stale, prefix_count, prefixes, largest_keys, most_versions }) {
@@ -37,13 +52,17 @@ function storageView({ total, revision, stale, prefix_count, prefixes, largest_k
     versions: (row) => String(row.versions),
   };
   return [
-    html("p", null, `${count(total.keys, "key")} with ${size(total.live_bytes)}. `,
-      `A compaction at revision ${revision} would free ${size(total.history_bytes)}.`),
+    html(
+      "p",
+      null,
+      `${count(total.keys, "key")} with ${size(total.live_bytes)}. `,
+      `A compaction at revision ${revision} would free ${size(total.history_bytes)}.`,
+    ),
     stale && warning("This replica could not confirm that it is up to date."),
-    rowsTable("prefix", prefixes, prefixName, columns),
+    rowsTable("largest prefixes", "prefix", prefixes, prefixName, columns),
     prefix_count > prefixes.length && note(`These are the largest of ${prefix_count} prefixes.`),
-    rowsTable("largest keys", largest_keys, (row) => row.name, columns),
-    rowsTable("keys with the most versions", most_versions, (row) => row.name, columns),
+    rowsTable("largest keys", "key", largest_keys, keyName, columns),
+    rowsTable("keys with the most versions", "key", most_versions, keyName, columns),
   ];
 }
 
@@ -57,11 +76,16 @@ function trafficView({ total, truncated, clients, prefixes }) {
   };
   const clientName = ({ name, address }) => `${name ?? "anonymous"} at ${address ?? "the console"}`;
   return [
-    html("p", null, `This node served ${count(total.requests, "request")} in ${SAMPLE_SECONDS} seconds. `,
-      html("code", null, "synod top"), " adds up all nodes."),
+    html(
+      "p",
+      null,
+      `This node served ${count(total.requests, "request")} in ${SAMPLE_SECONDS} seconds. `,
+      html("code", null, "synod top"),
+      " adds up all nodes.",
+    ),
     truncated && warning("There are too many clients or prefixes to count each, so the rows are lower bounds."),
-    rowsTable("client", clients, clientName, columns),
-    rowsTable("prefix", prefixes, prefixName, columns),
+    rowsTable("busiest clients", "client", clients, clientName, columns),
+    rowsTable("busiest prefixes", "prefix", prefixes, prefixName, columns),
   ];
 }
 
@@ -83,6 +107,7 @@ const MEASUREMENTS = {
 /** Cancels the measurement, and clears its results. */
 function clear() {
   running?.abort();
+  failure = null;
   part("cancel").hidden = true;
   for (const name of ["status", "login", "result"]) part(name).replaceChildren();
 }
@@ -104,25 +129,24 @@ async function measure(kind) {
   try {
     const result = await report(`/keyspaces/${keyspace}/v1/${path}?${parameters}`, signal, showProgress);
     clear();
-    part("result").append(...view(result).filter(Boolean));
+    draw(part("result"), view(result));
   } catch (error) {
     if (signal.aborted) return;
+    onRefusal(keyspace, error);
     clear();
-    showLogin(part("login"), keyspace, error, () => measure(kind));
+    failure = error;
+    showFailure(part("login"), keyspace, error, () => measure(kind));
   }
 }
 
-/** Shows the keyspace selector once there are keyspaces other than `default`. */
-export function offerUsage(view) {
+/** Takes note of a new state of the cluster, which also shows that the node responds again. */
+export function refreshUsage(view) {
   cluster = view;
-  const select = part("keyspace");
-  const names = view.keyspaces.length ? view.keyspaces.map((keyspace) => keyspace.name) : ["default"];
-  const chosen = select.value;
-  draw(select, names, () => names.map((name) => html("option", { selected: name === chosen }, name)));
-  for (const element of [select, ...select.labels]) element.hidden = !view.keyspaces.length;
-  if (select.value !== chosen) clear();
+  if (offerKeyspaces(part("keyspace"), view.keyspaces) || failure instanceof NoResponseError) clear();
 }
 
+// A form that asks for another token stays.
+onLoginEnd((keyspace) => keyspace === null && !failure && clear());
 part("keyspace").addEventListener("change", clear);
 part("cancel").addEventListener("click", clear);
 part("form").addEventListener("submit", (event) => {

@@ -1,16 +1,23 @@
 // The latency of a write: what the distance to the leader adds, plus the round trip from the leader to a quorum.
 
 import { draw, html } from "./dom.js";
-import { micros, millis } from "./words.js";
+import { list, microsRange, millis } from "./words.js";
 
 function reason(view, gone, told) {
   const name = (node) => view.members.find((member) => member.node === node)?.name;
-  const leader = name(gone.size ? told?.leader : view.leader);
-  if (!leader) return "There is no leader, so nothing is committed.";
-  if (told && !told.writes) return `${leader} leads, and too few nodes vote to commit anything.`;
-  const last = !gone.size && view.last_commit;
+  const leader = name(gone.size ? told.leader : view.leader);
+  if (!leader)
+    return told.writes && gone.size
+      ? "The next leader depends on round trips that are not measured."
+      : "There is no leader, so nothing is committed.";
+  if (!told.writes) return `${leader} leads, and too few nodes vote to commit anything.`;
+  if (gone.size && told.candidates.length > 1)
+    return `One of ${list(told.candidates.map(({ node }) => name(node)))} would lead.`;
+  if (gone.size) return `${leader} would lead.`;
+  const last = view.last_commit;
   if (!last) return `${leader} leads.`;
-  if (last.last === view.leader) return `${leader} leads. The last commit waited for its own disk, ${millis(last.took_ms)}.`;
+  if (last.last === view.leader)
+    return `${leader} leads. The last commit waited for its own disk, ${millis(last.took_ms)}.`;
   return `${leader} leads. The last commit waited for ${name(last.last) ?? "another node"}, ${millis(last.took_ms)}.`;
 }
 
@@ -21,26 +28,49 @@ function measured(view, region) {
   return busiest?.page.commit_ms.p50;
 }
 
-export function showWaits(root, { view, gone, told }) {
-  const rows = (told?.clients ?? []).map(({ region, write }) => ({ region, write, way: write === null || told.commit === null ? null : write - told.commit, seen: gone.size ? null : measured(view, region) }));
-  const rounded = rows.map(({ region, write, seen }) => [region, micros(write), seen && Math.round(Math.log(seen) * 10)]);
-  draw(root, [reason(view, gone, told), rounded, gone.size > 0, view.reads[0].everywhere], () => {
-    const longest = Math.max(...rows.map((row) => row.write ?? 0), 1);
-    const bar = ({ region, write, way, seen }) => [
+/** Formats the latency of a write from a region, over all nodes that may become the leader. */
+export function writeLatency(told, region) {
+  const outcomes = told.candidates.length ? told.candidates : [told];
+  return microsRange(outcomes.map(({ clients }) => clients.find((client) => client.region === region)?.write));
+}
+
+function bars({ view, gone, told }) {
+  const longest = Math.max(...told.clients.map(({ write }) => write ?? 0), 1);
+  const bar = ({ region, write }) => {
+    const commit = write === null ? 0 : Math.min(told.commit ?? 0, write);
+    const part = (kind, time) => html("i", { class: kind, "--part": time / longest });
+    const seen = !gone.size && measured(view, region);
+    return [
       html("dt", null, region),
       html(
-        "dd", null,
-        html("span", { class: "bar", "aria-hidden": "true" }, html("i", { class: "way", "--part": (way ?? 0) / longest }), html("i", { class: "quorum", "--part": write === null ? 0 : told.commit / longest })),
-        html("b", null, micros(write)),
+        "dd",
+        null,
+        html(
+          "span",
+          { class: "bar", "aria-hidden": "true" },
+          part("way", (write ?? 0) - commit),
+          part("quorum", commit),
+        ),
+        html("b", null, writeLatency(told, region)),
         seen ? html("small", null, `measured ${millis(seen)}`) : null,
       ),
     ];
-    return html(
-      "div", { class: "card" },
-      html("h2", null, gone.size ? "Write latency without these nodes" : "Write latency"),
-      html("p", null, reason(view, gone, told)),
-      rows.length ? html("dl", { class: "waits" }, ...rows.flatMap(bar)) : null,
-      rows.length ? html("p", { class: "quiet" }, html("span", { class: "key way" }, view.reads[0].everywhere ? "distance to the leader, and read leases" : "distance to the leader"), html("span", { class: "key quorum" }, "replication to a quorum")) : null,
-    );
-  });
+  };
+  const way = view.reads[0].everywhere ? "distance to the leader, and read leases" : "distance to the leader";
+  return [
+    html("dl", { class: "waits" }, told.clients.map(bar)),
+    html(
+      "p",
+      { class: "quiet" },
+      html("span", { class: "key way" }, way),
+      html("span", { class: "key quorum" }, "replication to a quorum"),
+    ),
+  ];
+}
+
+export function showWaits(root, scene) {
+  const { view, gone, told, noAnswer } = scene;
+  const title = html("h2", null, gone.size ? "Write latency without these nodes" : "Write latency");
+  const text = told ? html("p", null, reason(view, gone, told)) : html("p", { class: noAnswer.level }, noAnswer.text);
+  draw(root, html("div", { class: "card" }, title, text, told?.clients.length > 0 && bars(scene)));
 }

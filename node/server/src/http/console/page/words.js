@@ -9,6 +9,14 @@ export function millis(value) {
 
 export const micros = (value) => millis(value === null || value === undefined ? null : value / 1000);
 
+/** Formats the least and the greatest of several times in microseconds, as in "13.0–87.1 ms". */
+export function microsRange(values) {
+  if (values.includes(null) || values.includes(undefined)) return "?";
+  return [...new Set([Math.min(...values), Math.max(...values)].map(micros))]
+    .join("–")
+    .replace(/ (m?s)(?=–.* \1$)/, "");
+}
+
 /** Formats a count, as in "1 node" or "2 nodes". */
 export const count = (number, thing) => `${number} ${thing}${number === 1 ? "" : "s"}`;
 
@@ -20,7 +28,11 @@ export function list(names, most = Infinity) {
 
 /** Formats a duration, as in "3 minutes". */
 export function span(seconds) {
-  for (const [unit, size] of [["day", 86400], ["hour", 3600], ["minute", 60]]) {
+  for (const [unit, size] of [
+    ["day", 86400],
+    ["hour", 3600],
+    ["minute", 60],
+  ]) {
     if (seconds >= size) return count(Math.floor(seconds / size), unit);
   }
   return count(Math.floor(seconds), "second");
@@ -48,7 +60,9 @@ export function rate(times) {
 
 /** Formats tolerated failures, as in "any 2 nodes, or any 1 region". The result is empty if none are tolerated. */
 export function spare({ nodes, regions }) {
-  const parts = [nodes > 0 && `any ${count(nodes, "node")}`, regions > 0 && `any ${count(regions, "region")}`].filter(Boolean);
+  const parts = [nodes > 0 && `any ${count(nodes, "node")}`, regions > 0 && `any ${count(regions, "region")}`].filter(
+    Boolean,
+  );
   return parts.join(", or ");
 }
 
@@ -59,8 +73,7 @@ export const votes = (member) => member.up && !member.abstains;
 
 /** Returns why a member does not count in quorums. */
 export function absence(member) {
-  if (member.up) return `does not vote: ${member.abstains}`;
-  return member.running ? "is running, but cut off" : "does not respond";
+  return member.up ? `does not vote: ${member.abstains}` : "does not respond";
 }
 
 /** Quotes a word for a shell. */
