@@ -1,8 +1,6 @@
 //! Checks the planner's load and capacity against reference values, and its recommendations against every simple quorum
 //! system.
 
-use std::collections::BTreeMap;
-
 use quorum::latency::commit_cost;
 use quorum::planner::{
     ChoiceReason, ClientShare, FailureCounts, NodeCapacity, OutageReport, Plan, PlanRequest, capacity, evaluate,
