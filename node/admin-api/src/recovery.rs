@@ -121,3 +121,25 @@ pub struct DeleteFencedResponse {
     /// Those of the nodes that had any.
     pub members: Vec<FencedMember>,
 }
+
+/// The fenced data of this member may be the only copy of acknowledged writes.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the fenced data of {0} may have acknowledged writes that the cluster lacks. Export them with `synod recover \
+     --inspect`, and then add --accept-risk lost-writes"
+)]
+pub struct FencedWritesError(String);
+
+impl DeleteFencedRequest {
+    /// Checks that deleting the data of these members loses no acknowledged write, or that the loss is accepted.
+    ///
+    /// # Errors
+    /// Names the first member whose data must be kept.
+    pub fn check_risks(&self, members: &[FencedMember]) -> Result<(), FencedWritesError> {
+        let is_accepted = self.accept.contains(&RecoveryRisk::LostWrites);
+        match members.iter().find(|member| member.data.may_have_lost_writes) {
+            Some(member) if !is_accepted => Err(FencedWritesError(member.name.clone())),
+            _ => Ok(()),
+        }
+    }
+}

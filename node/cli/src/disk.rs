@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::anyhow;
+use base::shell::quote_path;
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use quorum::NodeId;
@@ -174,7 +175,7 @@ fn verdict_name(verdict: DiskHealth) -> &'static str {
 
 /// Returns a description of the result, and the recommended action.
 fn verdict_texts(inspection: &Inspection) -> (&'static str, String) {
-    let dir = inspection.dir.display();
+    let dir = quote_path(&inspection.dir);
     match inspection.verdict {
         DiskHealth::Healthy => (
             "healthy: no damage was found.",

@@ -62,7 +62,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
             }
             Ok(LogLevel { level, configured }) => println!("{node}: {level} (configured: {configured})"),
             Err(error) => {
-                eprintln!("synod log-level: {error:#}");
+                base::eprintln!("synod log-level: {error:#}");
                 results.push(json!({ "endpoint": node, "error": format!("{error:#}") }));
                 code = ExitCode::FAILURE;
             }

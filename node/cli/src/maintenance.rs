@@ -15,7 +15,7 @@ use tabled::builder::Builder;
 use tabled::settings::Style;
 
 use crate::node_names::NodeNames;
-use crate::output::{exit_code, is_json, print_json, print_result, print_step_with};
+use crate::output::{exit_code, is_json, print_result, print_step_with};
 
 /// Lists the nodes in maintenance, or requests or ends a maintenance permit
 ///
@@ -127,19 +127,16 @@ fn request_permit(about: &NodeArgs, time: Duration, force: bool) -> Result<()> {
         taken: false,
     };
     let response = AdminClient::new(&about.admin, &about.credentials).send(&calls::request_permit(&asked))?;
-    if is_json() {
-        print_json(response);
-        return Ok(());
-    }
-    let permit: PermitStatus = serde_json::from_value(response).context("invalid response")?;
+    let permit: PermitStatus = serde_json::from_value(response.clone()).context("invalid response")?;
     if let Some(warning) = outage_warning(&permit.node, &permit.stops.unwrap_or_default()) {
         eprintln!("synod maintenance: {warning}");
     }
-    println!(
+    let text = format!(
         "{} is in maintenance for {}",
         permit.node,
         format_seconds(permit.seconds_left)
     );
+    print_result(text, response);
     Ok(())
 }
 

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use base::format::PrintFormat;
+use base::text::is_unprintable;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Error, Parser};
 
@@ -24,15 +25,34 @@ pub(super) fn parse<L: Parser>() -> Result<L, ExitCode> {
     });
     parsed.map_err(|error| {
         let error = reword_number_error(error, &mut L::command());
-        let printed = error.print();
         if error.use_stderr() {
-            set_format(requested_format(std::env::args_os()));
-            print_failure_json(&anyhow!("{}", error.to_string().trim_end()));
+            print_usage_error(&error);
             return ExitCode::from(2);
         }
-        base::output::record_write(printed);
+        base::output::record_write(error.print());
         ExitCode::SUCCESS
     })
+}
+
+fn print_usage_error(error: &Error) {
+    // clap repeats arguments as they are, and its colours cannot be told from their control characters.
+    if std::env::args_os().any(|word| word.to_string_lossy().contains(is_unprintable)) {
+        eprint!("{error}");
+    } else {
+        // A failed write to standard error cannot be reported.
+        _ = error.print();
+    }
+
+    let text = match error.kind() {
+        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => "error: a subcommand or argument is missing".to_owned(),
+        _ => error.to_string(),
+    };
+    let lines = text
+        .lines()
+        .take_while(|line| !line.starts_with("Usage: ") && !line.starts_with("For more "));
+    let summary = Vec::from_iter(lines.map(str::trim).filter(|line| !line.is_empty())).join(" ");
+    set_format(requested_format(std::env::args_os()));
+    print_failure_json(&anyhow!(summary));
 }
 
 /// Returns the format that an invalid command line asks for. clap stops at the first error, which may precede the flag.

@@ -1,7 +1,7 @@
 //! `synod start`: runs a node.
 
 use std::ffi::OsString;
-use std::io::IsTerminal;
+use std::io::{IsTerminal, stderr};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -17,6 +17,7 @@ use transport::wire::VersionRange;
 
 use super::bootstrap::BootstrapMode;
 use super::environment::environment;
+use super::log_output::{JsonWriter, text_fields};
 use super::output::{invalid_usage, print_error};
 use super::warning_layer::WarningLayer;
 
@@ -208,15 +209,18 @@ pub(super) fn start_logging(settings: &Settings) {
     let log = &settings.log;
     let (filter, handle) = reload::Layer::new(log_filter(&log.level));
     let lines = tracing_subscriber::fmt::layer()
-        .with_writer(std::io::stderr)
         // The library would report a failed write on standard error as well, and panic when that fails too. Drop the
         // log line instead.
         .log_internal_errors(false)
-        .with_ansi(std::io::stderr().is_terminal());
+        .with_ansi(stderr().is_terminal());
     let filtered = tracing_subscriber::registry().with(filter).with(WarningLayer);
     match log.format {
-        LogFormat::Text => filtered.with(lines).init(),
-        LogFormat::Json => filtered.with(lines.json().flatten_event(true)).init(),
+        LogFormat::Text => filtered
+            .with(lines.fmt_fields(text_fields()).with_writer(stderr))
+            .init(),
+        LogFormat::Json => filtered
+            .with(lines.json().flatten_event(true).with_writer(|| JsonWriter(stderr())))
+            .init(),
     }
     // Reloading fails only after the subscriber has been dropped, which the global one never is.
     let reload = move |directives: &str| drop(handle.reload(log_filter(directives)));
@@ -237,7 +241,7 @@ fn log_filter(directives: &str) -> EnvFilter {
 fn abort_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let backtrace = std::backtrace::Backtrace::force_capture();
-        tracing::error!(%panic, "panic, aborting the process; restart the node and report this as a bug\n{backtrace}");
+        tracing::error!(%panic, %backtrace, "panic, aborting the process; restart the node and report this as a bug");
         std::process::abort();
     }));
 }

@@ -11,6 +11,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use base::shell::quote_path;
 use paxos::DiskWatermark;
 use quorum::NodeId;
 use storage::Store;
@@ -71,7 +72,8 @@ impl StateErrorHandler {
         if !(self.has_peers)() {
             return format!(
                 "{what}: the state in {dir} is damaged, and there is no peer to fetch it from: {damage}. `synod disk check \
-                 {dir}` lists all damage; restore a backup as docs/operating/restore.md describes"
+                 {}` lists all damage; restore a backup as docs/operating/restore.md describes",
+                quote_path(&self.dir)
             );
         }
         let restart = if self.is_keyspace {

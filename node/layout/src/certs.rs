@@ -9,6 +9,7 @@ use std::{
 
 use base::clock::unix_time;
 use base::failure::with_causes;
+use base::shell::quote_path;
 use formats::pem;
 use quorum::NodeId;
 use rcgen::{
@@ -39,7 +40,7 @@ pub enum CertsError {
     #[error("{} already exists; --force replaces it", .0.display())]
     Exists(PathBuf),
     /// The directory contains no CA.
-    #[error("there is no {}; create the CA first: synod certs ca --dir {} --cluster {cluster}", path.display(), dir.display())]
+    #[error("there is no {}; create the CA first: synod certs ca --dir {} --cluster {cluster}", path.display(), quote_path(dir))]
     MissingCa {
         /// The missing file.
         path: PathBuf,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use base::shell::option;
 use control::recovery::{RecoveryPhase, RecoveryRecord};
 use control::verdict::{Reason, Verdict};
 use quorum::NodeId;
@@ -115,9 +116,9 @@ impl NodeStatus {
         let mut returned = self.members.iter().filter(|member| lost.contains(&member.name));
         let unfenced = returned.find(|member| member.rejection.as_ref().is_some_and(shows_missing_fence));
         if self.recovery.as_ref().is_some_and(|recovery| !recovery.finished) {
-            let names = self.abbreviate(excluded);
+            let option = option("--lost", self.abbreviate(excluded));
             Some(format!(
-                "A recovery has not finished. If its command has ended, repeat it: synod recover --lost {names} --yes"
+                "A recovery has not finished. If its command has ended, repeat it: synod recover {option} --yes"
             ))
         } else if let Some(member) = unfenced {
             Some(format!(
@@ -132,21 +133,28 @@ impl NodeStatus {
                 verdict.down.contains(&member.name) && error.is_some_and(ConnectionErrorStatus::shows_running_process)
             });
             let running = Vec::from_iter(running.map(|member| member.name.as_str()));
-            let down = self.abbreviate(&verdict.down);
-            let advice = format!("{OUTAGE_ADVICE}: synod recover --lost {down} --dry-run");
+            let option = option("--lost", self.abbreviate(&verdict.down));
+            let advice = format!("{OUTAGE_ADVICE}: synod recover {option} --dry-run");
             Some(put_repair_first(&advice, &verdict.down, &running))
         } else {
-            (!lost.is_empty()).then(|| format!("The cluster was recovered without {names}. Once those nodes run again: synod recover --rejoin {names} --yes"))
+            let option = option("--rejoin", &names);
+            let command = format!("synod recover {option} --yes");
+            (!lost.is_empty())
+                .then(|| format!("The cluster was recovered without {names}. Once those nodes run again: {command}"))
         }
     }
 
-    /// Joins the names of members with commas. A region stands for all its members.
+    /// Joins the names of members with commas. A region stands for all its members, unless its name has a comma.
     fn abbreviate(&self, names: &[String]) -> String {
         let mut parts = Vec::new();
         for member in self.members.iter().filter(|member| names.contains(&member.name)) {
             let mut neighbours = self.members.iter().filter(|other| other.region == member.region);
             let is_whole = neighbours.all(|other| names.contains(&other.name));
-            let part = if is_whole { &member.region } else { &member.name };
+            let part = if is_whole && !member.region.contains(',') {
+                &member.region
+            } else {
+                &member.name
+            };
             if !parts.contains(&part.as_str()) {
                 parts.push(part);
             }

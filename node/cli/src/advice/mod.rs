@@ -9,12 +9,12 @@ mod syntax;
 
 use std::sync::LazyLock;
 
+use base::shell::quote;
 use clap::builder::OsStringValueParser;
 use clap::{Command, CommandFactory};
 use serde::Serialize;
 
 use crate::CommandLine;
-pub(crate) use syntax::quote;
 use syntax::{find_commands, find_placeholder};
 
 /// The start of a line whose commands are optional.
@@ -187,7 +187,16 @@ mod tests {
 
     #[test]
     fn a_quoted_argument_is_read_back_unchanged() {
-        for dir in [".", "..", "a.", "Jo's (old) files; é", "a && b", r"a\b"] {
+        for dir in [
+            ".",
+            "..",
+            "a.",
+            "Jo's (old) files; é",
+            "a && b",
+            r"a\b",
+            "Jo's $5",
+            "a\n\x1b1\u{202e}é'",
+        ] {
             let advice = Advice::find_all(&format!("Next: synod certs renew --dir {}. Then wait", quote(dir)));
             assert_eq!(advice[0].arguments, ["certs", "renew", "--dir", dir]);
         }

@@ -2,11 +2,11 @@
 //!
 //! A command begins with the word `synod`. In backticks, it ends with them. Otherwise it ends with its line, before a
 //! parenthesis, an ellipsis or two spaces, or at a word that ends in `.`, `,`, `;` or `:`. `&&` separates commands.
-//! Single quotes and backslashes work as in a shell.
+//! Quotes and backslashes work as in a shell, as far as [`base::shell`] uses them.
 //!
 //! Text in double quotes has no commands, so that keys and names from clients cannot pose as advice.
 
-use std::borrow::Cow;
+use std::str::Chars;
 
 const PROGRAM: &str = "synod ";
 
@@ -85,6 +85,8 @@ fn split_arguments(text: &str, is_in_backticks: bool) -> Vec<String> {
             ' ' if rest.starts_with(' ') || rest.starts_with("...") => break,
             ' ' => words.extend(word.take()),
             '\'' => (word.get_or_insert_default()).extend(letters.by_ref().take_while(|letter| *letter != '\'')),
+            '"' => (word.get_or_insert_default()).extend(letters.by_ref().take_while(|letter| *letter != '"')),
+            '$' if rest.starts_with('\'') => *word.get_or_insert_default() += &read_escaped(&mut letters),
             '\\' => word.get_or_insert_default().extend(letters.next()),
             _ => word.get_or_insert_default().push(letter),
         }
@@ -93,18 +95,24 @@ fn split_arguments(text: &str, is_in_backticks: bool) -> Vec<String> {
     words
 }
 
+/// Reads the rest of a `$'…'`, after its dollar sign.
+fn read_escaped(letters: &mut Chars<'_>) -> String {
+    let mut bytes = Vec::new();
+    letters.next();
+    while let Some(letter) = letters.next().filter(|letter| *letter != '\'') {
+        match (letter == '\\').then(|| letters.next()).flatten() {
+            Some('x') => bytes.extend(u8::from_str_radix(&String::from_iter(letters.take(2)), 16)),
+            Some('n') => bytes.push(b'\n'),
+            Some('r') => bytes.push(b'\r'),
+            Some('t') => bytes.push(b'\t'),
+            escaped => bytes.extend(escaped.unwrap_or(letter).to_string().bytes()),
+        }
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
 /// Returns the placeholder that an argument consists of, or that begins its path, file name or list.
 pub(super) fn find_placeholder(argument: &str) -> Option<&'static str> {
     let stem = argument.split(['/', '.', ',']).next()?;
     PLACEHOLDERS.into_iter().find(|placeholder| *placeholder == stem)
-}
-
-/// Quotes an argument, if it needs that.
-pub(crate) fn quote(argument: &str) -> Cow<'_, str> {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:,=+@%".contains(letter);
-    if !argument.is_empty() && argument.chars().all(is_plain) && !argument.ends_with(['.', ',', ':']) {
-        Cow::Borrowed(argument)
-    } else {
-        Cow::Owned(format!("'{}'", argument.replace('\'', r"'\''")))
-    }
 }

@@ -3,9 +3,9 @@
 use std::fmt;
 
 use archive::{HistoryId, RestoredKeyspace, Target};
+use base::shell::quote;
 
 use super::node_backup::hex;
-use crate::advice::quote;
 
 /// A `synod backup` command.
 #[derive(Clone)]
@@ -124,7 +124,7 @@ mod tests {
         let command = PrintedCommand::new("restore", line.split('|').map(str::to_owned).collect());
         assert_eq!(
             command.with_target(Target::Revision(4)).with("--id", 2).to_string(),
-            r"synod backup restore -o json backup --token-file 'Jo'\''s token' --revision 4 --id 2"
+            r#"synod backup restore -o json backup --token-file "Jo's token" --revision 4 --id 2"#
         );
     }
 }

@@ -227,6 +227,7 @@ impl RestorePlacement {
                 survive: Some(goal.survive),
                 home: None,
                 adapt: goal.adapt,
+                accept: Vec::new(),
                 dry_run: false,
             };
             warn_unless_applied(name, "survival goal", nodes.send_with_retries(&request));
@@ -289,7 +290,7 @@ impl RestorePlacement {
                 assessment: Some(&Assessment::of_new_keyspace(name, before, &after, &down).report(name)),
                 accept,
             };
-            comparison.check_risks(false)?;
+            comparison.check_risks()?;
             Ok(after)
         };
         let setting = format!("quorum system '{}'", archived.configuration.spec());

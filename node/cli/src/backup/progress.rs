@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use archive::Progress;
 use base::space::ByteSize;
+use base::text::escape_line;
 use indicatif::ProgressBar;
 
 use crate::output::progress_bar;
@@ -47,7 +48,7 @@ impl<'k> ProgressDisplay<'k> {
             self.printed = Instant::now();
             eprintln!("{text}");
         }
-        self.bar.set_message(text);
+        self.bar.set_message(escape_line(&text));
     }
 }
 

@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use layout::certs::{CertificateAuthority, CertificateFiles, IssuedCertificate};
 use layout::{CA_DIR, ClusterDirectory, ignore_secrets};
+use serde_json::json;
 
 use super::print_written;
 use super::secret::{Secret, TLS_TYPE};
 use crate::init::freshness;
 use crate::init::membership::MembershipOptions;
-use crate::output::print_json;
+use crate::output::write_json;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -108,11 +109,12 @@ fn print_secret(
     warnings: Vec<String>,
 ) {
     for warning in warnings.into_iter().chain(authority.expiry_warning(args.days)) {
-        eprintln!("warning: {warning}");
+        base::eprintln!("warning: {warning}");
     }
     let mut secret = Secret::new(args.secret.as_deref().unwrap_or_default(), TLS_TYPE);
     secret.write_tls(issued, &authority.to_pem().0);
-    print_json(secret.to_manifest());
+    // kubectl rejects a manifest with further fields, so the warnings cannot be added to it.
+    write_json(format_args!("{:#}", json!(secret.to_manifest())));
 }
 
 fn parse_secret_name(name: &str) -> Result<String> {

@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use base::shell::quote_path;
 use layout::inspect::CertificateSummary;
 use layout::{ClusterDirectory, NODE_DAYS, RenewalRequest};
 use quorum::NodeId;
 use serde_json::json;
 
 use super::{abbreviate, parse_node};
-use crate::advice::quote;
 use crate::init::freshness::{self, OUTDATED};
 use crate::init::helm::{describe_upgrade, upgrade_commands};
 use crate::init::membership::MembershipOptions;
@@ -128,8 +128,8 @@ pub(super) fn run(args: RenewArgs) -> Result<()> {
         text += "The certificates of their client ports and admin ports were renewed too.\n";
         text += &describe_upgrade(&commands);
     }
-    let (dir, flags) = (args.dir.to_string_lossy(), args.membership.nodes.format_flags());
-    text += &format!("\nTo check that: synod certs status --dir {}{flags}", quote(&dir));
+    let (dir, flags) = (quote_path(&args.dir), args.membership.nodes.format_flags());
+    text += &format!("\nTo check that: synod certs status --dir {dir}{flags}");
     print_result_with_advice(
         text + &format_warnings(&warnings),
         json!({

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
+use base::shell::quote_path;
 use formats::pem;
 use layout::ClusterDirectory;
 use layout::inspect::CertificateSummary;
 use serde_json::json;
 
-use crate::advice::quote;
 use crate::init::freshness;
 use crate::init::helm::{describe_upgrade, upgrade_commands};
 use crate::init::membership::MembershipOptions;
@@ -69,10 +69,10 @@ pub(super) fn run(args: &RevokeArgs) -> Result<()> {
     }
     let commands = upgrade_commands(&directory);
     if !copies.is_empty() {
-        let (dir, flags) = (args.dir.to_string_lossy(), args.membership.nodes.format_flags());
+        let (dir, flags) = (quote_path(&args.dir), args.membership.nodes.format_flags());
         text += "Copy each node's list to its machine. The node then rejects these certificates within seconds:\n";
         text.extend(copies.iter().map(|copy| format!("  {}\n", copy.display())));
-        text += &format!("To check that: synod certs status --dir {}{flags}", quote(&dir));
+        text += &format!("To check that: synod certs status --dir {dir}{flags}");
     } else if commands.is_empty() {
         text += "Nodes accept these certificates until they have that file. For the CA of a keyspace, copy it to \
                  every\n\

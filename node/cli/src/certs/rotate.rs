@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail, ensure};
+use base::shell::{option, quote_path};
 use client::admin_http::AdminCredentials;
 use layout::{ClusterDirectory, Rotation, RotationStep, TOKEN_FILE};
 use quorum::NodeId;
@@ -13,7 +14,6 @@ use super::abbreviate;
 use super::loaded::ClusterReport;
 use super::old_clients::ClientSurvey;
 use super::readiness::RotationKeys;
-use crate::advice::quote;
 use crate::init::freshness::{self, OUTDATED};
 use crate::init::helm::{describe_upgrade, upgrade_commands};
 use crate::init::membership::DirectoryEndpoints;
@@ -96,8 +96,8 @@ pub(super) fn run(args: &RotateArgs) -> Result<()> {
 
 /// Returns the command for the next step. It skips no node or client, because each step needs that decision anew.
 pub(super) fn next_command(dir: &Path, nodes: &DirectoryEndpoints) -> String {
-    let (dir, flags) = (dir.to_string_lossy(), nodes.format_flags());
-    format!("synod certs rotate-ca --dir {}{flags}", quote(&dir))
+    let (dir, flags) = (quote_path(dir), nodes.format_flags());
+    format!("synod certs rotate-ca --dir {dir}{flags}")
 }
 
 impl RotateArgs {
@@ -215,10 +215,10 @@ impl RotateArgs {
         let nodes = self
             .skip_node
             .iter()
-            .map(|node| format!(" --skip-node {}", quote(node)));
+            .map(|node| format!(" {}", option("--skip-node", node)));
         let clients = if self.skip_clients { " --skip-clients" } else { "" };
         let token = self.credentials.token_file.iter();
-        let token = token.map(|file| format!(" --token-file {}", quote(&file.to_string_lossy())));
+        let token = token.map(|file| format!(" --token-file {}", quote_path(file)));
         next_command(&self.dir, &self.nodes) + &String::from_iter(nodes.chain(token)) + clients
     }
 

@@ -87,7 +87,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<()> {
     }
     print_result_with_advice(
         format!("{}\n{}", table.build().with(Style::sharp()), notes.join("\n")),
-        json!({ "nodes": nodes, "failures": report.failures, "rotation_step": step }),
+        json!({ "nodes": nodes, "failures": report.failures, "rotation_step": step, "notes": notes }),
     );
     ensure!(is_current, "not every member is known to have the present files");
     Ok(())

@@ -5,6 +5,7 @@ use std::fmt::Write;
 
 use anyhow::{Result, bail};
 use client::survey::estimate::predict;
+use client::systems::survival::SurvivedLosses;
 use control::assessment::{AssessmentReport, FindingReport, FollowingReport, Risk, WarningReport, added_risks};
 use quorum::latency::{LatencyPrediction, RoundTrips};
 use quorum::resilience::FailureDomain;
@@ -15,8 +16,7 @@ use tabled::settings::Style;
 
 use crate::advice::Advice;
 use crate::configuration::describe::{self, format_millis, predictions_json};
-use crate::configuration::survival::SurvivedLosses;
-use crate::output::{is_json, write_json};
+use crate::output::print_preview;
 use crate::risk::{RiskKind, UnacceptedRisksError, describe_keyspaces};
 
 /// The configurations before and after a change.
@@ -33,17 +33,13 @@ pub(crate) struct ConfigComparison<'a> {
 }
 
 impl ConfigComparison<'_> {
-    /// Prints the comparison. JSON takes one line, unless it is the `only_output` of the command.
-    pub(crate) fn print(&self, only_output: bool) {
-        match (is_json(), only_output) {
-            (false, _) => print!("{}", self.table()),
-            (true, true) => write_json(format_args!("{:#}", self.json())),
-            (true, false) => write_json(self.json()),
-        }
+    /// Prints the comparison, in JSON as one line.
+    pub(crate) fn print(&self) {
+        print_preview(&self.table(), self.json(), false);
     }
 
     /// Fails if the change is invalid, or has risks that are not accepted.
-    pub(crate) fn check_risks(&self, dry_run: bool) -> Result<()> {
+    pub(crate) fn check_risks(&self) -> Result<()> {
         if let Some(obstacle) = self.hard_obstacles().first() {
             bail!("rejected: {obstacle}");
         }
@@ -51,7 +47,7 @@ impl ConfigComparison<'_> {
         if let Some(finding) = open.iter().find(|finding| finding.accept_risk.is_none()) {
             bail!("rejected: {}", finding.reason);
         }
-        if open.is_empty() || dry_run {
+        if open.is_empty() {
             return Ok(());
         }
         let keyspaces: BTreeSet<&String> = open.iter().flat_map(|finding| &finding.keyspaces).collect();
@@ -151,6 +147,12 @@ impl ConfigComparison<'_> {
             let text = format!("{}{}", finding.reason, describe_keyspaces(&finding.keyspaces));
             match finding.accept_risk {
                 _ if self.is_accepted(&finding) => writeln!(out, "RISK: {text}\n      accepted")?,
+                Some(risk) if finding.temporary && risk != Risk::Behind => {
+                    writeln!(
+                        out,
+                        "must wait: {text}\n      to accept the risk, add --accept-risk {risk}"
+                    )?;
+                }
                 _ if finding.temporary => writeln!(out, "must wait: {}", finding.reason)?,
                 Some(risk) => writeln!(out, "RISK: {text}\n      to accept it, add --accept-risk {risk}")?,
                 None => writeln!(out, "REFUSED: {text}")?,

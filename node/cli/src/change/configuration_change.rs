@@ -16,11 +16,11 @@ use status::GoalStatus;
 
 use super::comparison::ConfigComparison;
 use super::outcome;
-use super::request::fetch_assessment;
+use super::request::{check_has_replica, fetch_assessment};
 use super::steps::Reconfiguration;
 use crate::configuration::{grid, region_names};
 use crate::keyspace_client::end_goal;
-use crate::output::{is_json, print_step};
+use crate::output::{is_json, print_preview, print_step};
 use crate::risk::RiskKind;
 
 /// The options that all reconfigurations share, including those of `synod member`.
@@ -78,13 +78,17 @@ impl ConfigurationChange<'_> {
         if let Some(warning) = self.bootstrap_warning() {
             eprintln!("warning: {warning}");
         }
-        if self.system.is_some_and(grid::is_bare) {
-            grid::print_variants(self.after);
+        if self.has_bare_grid() && !is_json() {
+            println!("{}", grid::format_variants(self.after));
         }
         match &self.live.most_current().goal {
             Some(goal) if self.system.is_some() => self.replace_goal(goal),
             _ => self.change(false),
         }
+    }
+
+    fn has_bare_grid(&self) -> bool {
+        self.system.is_some_and(grid::is_bare)
     }
 
     /// Returns a warning if the removed initial members could form a second cluster. No member knows their deadlines.
@@ -112,8 +116,7 @@ impl ConfigurationChange<'_> {
     fn replace_goal(&self, goal: &GoalStatus) -> Result<()> {
         let options = self.options;
         if self.dry_run {
-            // In JSON, a dry run prints one object only.
-            eprintln!("this change would end the survival goal ({goal})");
+            eprintln!("note: this change would end the survival goal ({goal})");
         } else if self.live.newest().is_same(self.after) {
             end_goal(&options.admin, &options.credentials)?;
         }
@@ -141,6 +144,7 @@ impl ConfigurationChange<'_> {
                 print_step("unchanged", &text);
             }
         } else {
+            check_has_replica(live, &options.admin)?;
             let round_trips = live.round_trips();
             let assessment = fetch_assessment(live, &options.admin, &options.credentials, after, ends_goal)?;
             let mut accept = options.accept.clone();
@@ -156,8 +160,12 @@ impl ConfigurationChange<'_> {
                 assessment: assessment.as_ref(),
                 accept: &accept,
             };
-            comparison.print(dry_run);
-            comparison.check_risks(dry_run)?;
+            let mut json = comparison.json();
+            if self.has_bare_grid() {
+                json["grid_variants"] = grid::variants_json(after);
+            }
+            print_preview(&comparison.table(), json, dry_run);
+            comparison.check_risks()?;
             following.extend(comparison.following().iter().flat_map(|it| it.keyspaces.clone()));
         }
         if dry_run {
@@ -175,7 +183,7 @@ impl ConfigurationChange<'_> {
 
         // A command that resumes a change has no assessment, and so does not know which keyspaces have followed.
         let is_resumed = before.is_same(after);
-        if is_resumed && !is_json() && keyspace_of(&live.nodes[0].0).is_none() {
+        if is_resumed && keyspace_of(&live.nodes[0].0).is_none() {
             let mut client = AdminClient::new(way.polled, &options.credentials);
             outcome::Outcomes::fetch_all(way.polled, &mut client).print();
         } else if is_resumed || outcome::changes_quorums(before, after) {

@@ -1,6 +1,7 @@
 //! Tells the administrator when a change fails only because it leaves learners unpromoted.
 
 use anyhow::{Error, anyhow};
+use base::shell::quote;
 use client::admin_http::keyspace_of;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use control::assessment::added_risks;
@@ -113,7 +114,7 @@ impl<'a> PromotionAdvice<'a> {
         let promote = promote_command(self.after.new_voters(self.before));
         let system = self
             .system
-            .map(|text| format!(" --system '{text}'"))
+            .map(|text| format!(" --system {}", quote(text)))
             .unwrap_or_default();
         let members = self.before.members().iter();
         let removed = join_names(members.filter(|member| self.after.member(member.node).is_none()), " ");

@@ -2,6 +2,7 @@
 
 use admin_api::reconfigure::{ChangeRequest, ChangeResponse};
 use anyhow::{Result, bail};
+use base::shell::quote;
 use client::admin::{AdminClient, AdminError, FailureKind, calls};
 use client::admin_http::{AdminCredentials, split_keyspace};
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
@@ -18,6 +19,18 @@ pub(crate) fn default_endpoints(nodes: &Endpoints) -> Endpoints {
         endpoints: endpoints.collect(),
         ..nodes.clone()
     }
+}
+
+/// Fails if none of the `targets` has a replica of the keyspace whose status is `live`.
+pub(super) fn check_has_replica(live: &ClusterStatus, targets: &Endpoints) -> Result<()> {
+    if targets.endpoints.iter().all(|target| live.outside.contains(target)) {
+        bail!(
+            "only a node with a replica of the keyspace can change it, and none of the endpoints has one. Pass such a \
+             node with --endpoints, for example {}",
+            quote(split_keyspace(&live.nodes[0].0).0)
+        );
+    }
+    Ok(())
 }
 
 /// Requests a change.
@@ -56,6 +69,7 @@ pub(crate) fn fetch_assessment(
         dry_run: true,
     });
     let mut cause = "none of the endpoints responds with a replica".to_owned();
+    let mut denial = None;
     for (endpoint, status) in live
         .nodes
         .iter()
@@ -69,8 +83,13 @@ pub(crate) fn fetch_assessment(
             Ok(ChangeResponse::Assessed(report)) => return Ok(Some(report)),
             Ok(other) => format!("unexpected response from {endpoint}: {other:?}"),
             Err(AdminError::Rejected(reason)) => bail!("epoch {} is rejected: {reason}", next.epoch()),
+            Err(error) if error.has(FailureKind::Denied) => denial.insert(error).reason(),
             Err(error) => error.reason(),
         };
+    }
+    // Credentials that permit no assessment permit no change either.
+    if let Some(error) = denial {
+        return Err(error.into());
     }
     eprintln!("warning: the effect on other keyspaces is not shown, because no node has assessed the change: {cause}");
     Ok(None)

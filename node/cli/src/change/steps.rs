@@ -3,14 +3,16 @@
 //! The command keeps no state of its own. The nodes report the progress of a change, so running the same command again
 //! resumes it. [`control::steps`] decides each step.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use admin_api::reconfigure::{ChangeRequest, ChangeResponse};
 use anyhow::{Result, anyhow, bail};
+use base::output::printable;
 use client::admin::AdminClient;
-use client::admin_http::{AdminCredentials, keyspace_of, split_keyspace};
+use client::admin_http::{AdminCredentials, keyspace_of};
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use control::steps::{LogProgress, RequestedChange, Step, is_promoted_towards};
 use indicatif::ProgressBar;
@@ -54,6 +56,8 @@ struct ProgressReporter {
     in_force: bool,
     retired: Option<u64>,
     last_wait: String,
+    /// Whether the last printed step is `waiting`.
+    ends_with_wait: Cell<bool>,
 }
 
 /// The members that a change removes or replaces.
@@ -95,14 +99,15 @@ impl ProgressReporter {
             in_force: false,
             retired: None,
             last_wait: String::new(),
+            ends_with_wait: Cell::new(false),
         }
     }
 
     /// Reports a completed step.
     fn step(&self, step: &str, facts: Value, words: &str) {
+        self.ends_with_wait.set(step == "waiting");
         self.bar.suspend(|| {
-            let indent = if is_json() { "" } else { "  " };
-            print_step_with(step, &format!("{indent}{words}"), facts);
+            print_step_with(step, &format!("  {words}"), facts);
             // Flush, so that a process that reads the pipe gets the line immediately.
             let _ = std::io::stdout().flush();
         });
@@ -110,7 +115,7 @@ impl ProgressReporter {
 
     /// Reports the condition for which the command waits.
     fn waiting(&mut self, what: &str) {
-        self.bar.set_message(what.to_owned());
+        self.bar.set_message(printable(what));
         let kind = |text: &str| text.split(|c: char| c.is_ascii_digit()).next().unwrap_or("").to_owned();
         // Without a terminal, print each condition once, and not again when only its numbers change.
         if self.bar.is_hidden() && kind(what) != kind(&self.last_wait) {
@@ -239,18 +244,7 @@ impl Reconfiguration<'_> {
         };
         let polled = targets().find(|(_, status)| leads(status)).or(targets().next());
         let Some((endpoint, _)) = polled else {
-            if self
-                .targets
-                .endpoints
-                .iter()
-                .all(|target| live.outside.contains(target))
-            {
-                bail!(
-                    "only a node with a replica of the keyspace can change it, and none of the endpoints has one. Pass \
-                     such a node with --endpoints, for example {}",
-                    split_keyspace(&live.nodes[0].0).0
-                );
-            }
+            request::check_has_replica(live, self.targets)?;
             reporter.waiting(&format!("no endpoint responds: {}", live.failures.join("; ")));
             std::thread::sleep(POLL_INTERVAL);
             return Ok(false);
@@ -384,6 +378,9 @@ fn finish(
     let needed: BTreeSet<&str> = stuck.iter().flat_map(|it| &it.leaving).map(String::as_str).collect();
     report_removed_nodes(reporter, &departures.members, after, keyspace, &needed);
     if needed.is_empty() || departures.adds_members {
+        if reporter.ends_with_wait.get() {
+            reporter.step("done", json!({}), "the change has finished");
+        }
         return Ok(());
     }
     let holding = stuck.iter().filter(|stuck| !stuck.leaving.is_empty());

@@ -5,12 +5,14 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use clap::Args;
 use quorum::local_reads::{LocalReadModel, MeanLatency, ReadModeComparison};
+use serde_json::json;
 use settings::parse_duration;
 use tabled::builder::Builder;
 use tabled::settings::object::Columns;
 use tabled::settings::{Alignment, Style};
 
 use super::describe::format_millis;
+use crate::output::print_report;
 
 /// The number of writes per second to assume if no rate was measured.
 pub(crate) const DEFAULT_WRITE_RATE: f64 = 1.0;
@@ -29,6 +31,19 @@ pub(crate) struct WriteOptions {
 fn rate(text: &str) -> Result<f64> {
     let rate = text.parse().ok().filter(|rate| (0.0..=1e6).contains(rate));
     rate.context("expected a number from 0 to a million, such as 0.5")
+}
+
+/// Prints the latencies of both read modes as a step.
+pub(crate) fn print(trades: &[ReadModeComparison], planned: &LocalReadModel) {
+    let to_json = |latency: Option<MeanLatency>| {
+        latency.map(|it| json!({ "read_ms": it.read as f64 / 1000.0, "write_ms": it.write as f64 / 1000.0 }))
+    };
+    let regions = trades.iter().map(|trade| {
+        json!({ "region": trade.region, "at_leader": to_json(trade.at_leader), "local_reads": to_json(trade.everywhere) })
+    });
+    let fields = json!({ "read_modes": Vec::from_iter(regions), "writes_per_second": write_rate(planned) });
+    let summary = "the mean network latency of both read modes";
+    print_report("info", &table(trades, planned), summary, fields);
 }
 
 /// Formats the latencies of both read modes side by side.
@@ -51,8 +66,11 @@ pub(crate) fn table(trades: &[ReadModeComparison], planned: &LocalReadModel) -> 
     }
     let mut table = table.build();
     table.with(Style::sharp()).modify(Columns::new(1..), Alignment::right());
-    let rate = planned
-        .write_every
-        .map_or(0.0, |every| (1e8 / every as f64).round() / 100.0);
+    let rate = write_rate(planned);
     format!("{table}\nMean network latency, with writes at {rate}/s (--writes-per-second).")
+}
+
+fn write_rate(planned: &LocalReadModel) -> f64 {
+    let rate = |every| (1e8 / every as f64).round() / 100.0;
+    planned.write_every.map_or(0.0, rate)
 }

@@ -37,7 +37,7 @@ use storage::{DirectoryStatus, Store};
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::output::{exit_code, invalid_usage, print_step, print_step_with};
+use crate::output::{exit_code, invalid_usage, print_report, print_step};
 use cluster::DemoCluster;
 use measure::{measure, requests_per_region};
 use plan::{DemoPlan, PlannedNode, PlannedSystem};
@@ -172,9 +172,10 @@ async fn run_demo(args: &Args, plan: &DemoPlan, dir: &Path) -> Result<()> {
         });
     }
     if args.planned {
-        print_step_with(
+        print_report(
             "measured",
             &prediction::table(plan, &measured, &overheads, samples),
+            "the measured latencies",
             to_json(plan, &measured),
         );
         return Ok(());
@@ -185,20 +186,27 @@ async fn run_demo(args: &Args, plan: &DemoPlan, dir: &Path) -> Result<()> {
         let homes = homes::measure_regions(plan, system, samples).await?;
         let mut fields = to_json(plan, &measured);
         fields["homes"] = homes.iter().map(homes::HomeLatency::to_json).collect();
-        print_step_with(
+        print_report(
             "measured",
             &homes::report(plan, &shared.samples, &homes, samples),
+            "the measured latencies",
             fields,
         );
         let figures = local_reads::measure_regions(plan, system, &shared.leader, samples).await?;
         local_reads::set_local_reads(&shared.leader, false).await?;
-        print_step_with(
+        print_report(
             "local_reads",
             &local_reads::report(plan, shared, &figures),
+            "the measured latencies with local reads",
             local_reads::to_json(plan, &figures),
         );
     } else {
-        print_step_with("measured", &report(plan, &measured, samples), to_json(plan, &measured));
+        print_report(
+            "measured",
+            &report(plan, &measured, samples),
+            "the measured latencies",
+            to_json(plan, &measured),
+        );
     }
     let Some((mut cluster, leader)) = last.filter(|_| !args.once) else {
         return Ok(());
@@ -209,9 +217,10 @@ async fn run_demo(args: &Args, plan: &DemoPlan, dir: &Path) -> Result<()> {
         dir.display()
     );
     let nodes = Vec::from_iter(plan.nodes.iter().map(report::node_to_json));
-    print_step_with(
+    print_report(
         "ready",
         &text,
+        "The cluster stays up until Ctrl-C.",
         json!({ "directory": dir.to_string_lossy(), "nodes": nodes }),
     );
     while !base::output::is_stdout_closed() {

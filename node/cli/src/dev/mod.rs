@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail, ensure};
+use base::shell::quote;
 use clap::Args;
 use layout::{ClusterLayout, NodeLayout, Ports};
 use quorum::NodeId;
@@ -20,7 +21,7 @@ use serde_json::json;
 use settings::{ListenAddresses, Settings, SettingsLayers};
 use storage::{DirectoryStatus, Store};
 
-use crate::output::{exit_code, invalid_usage, print_step_with};
+use crate::output::{exit_code, invalid_usage, print_report};
 use crate::start::{run_node, split_override, start_logging};
 pub(crate) use directory::find_data_dir;
 
@@ -184,22 +185,27 @@ fn print_addresses(settings: &Settings) {
         .unwrap_or_else(|_| dir.to_owned())
         .display()
         .to_string();
+    let mut summary = "Synod is ready. Ctrl-C stops it, and the same command starts it again with its data.".to_owned();
     let mut text = format!(
-        "Synod is ready. Ctrl-C stops it, and the same command starts it again with its data.\n\n  \
+        "{summary}\n\n  \
          clients  {clients}\n  console  {console}\n  data     {dir}\n\n\
-         Write a key:\n  etcdctl --endpoints {clients} put hello world"
+         Write a key:\n  etcdctl --endpoints {} put hello world",
+        quote(&clients)
     );
     if !settings.listen.clients.ip().is_loopback() {
+        let listen = settings.listen.clients;
+        let warning = format!("The client port listens on {listen}, so other machines may reach it.");
+        summary += &format!(" {warning}");
         text += &format!(
-            "\n\nThe client port listens on {}, so other machines may reach it.\n\
+            "\n\n{warning}\n\
              From outside this machine or container, admin commands and the console's keys need a token. Create it inside:\n  \
-             synod token create NAME --role admin",
-            settings.listen.clients
+             synod token create NAME --role admin"
         );
     }
-    print_step_with(
+    print_report(
         "ready",
         &text,
+        &summary,
         json!({ "client_url": clients, "console_url": console, "data_dir": dir }),
     );
 }

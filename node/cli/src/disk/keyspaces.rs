@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use base::shell::quote_path;
 use quorum::NodeId;
 use serde_json::{Value, json};
 use server::keyspaces::KeyspaceRoster;
@@ -112,7 +113,7 @@ impl KeyspaceReport {
 
     /// Returns the recommended action, or `None` if the keyspace is healthy.
     pub(super) fn next_step(&self, node: Option<NodeId>) -> Option<String> {
-        let (title, dir) = (self.title(), self.dir.display());
+        let (title, dir) = (self.title(), quote_path(&self.dir));
         match self.verdict {
             DiskHealth::Healthy => None,
             DiskHealth::FetchState => Some(format!(

@@ -5,12 +5,13 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use base::shell::{quote, quote_path};
 use layout::{AddedNode, ClusterDirectory, NODE_DAYS, NewNode, Ports, SETTINGS_FILE};
 use serde_json::json;
 use settings::{Settings, SettingsErrors, SettingsLayers};
 
 use super::node_spec::{Addition, NodeSpec, position_on_machine};
-use super::report::{NodeReport, quote, update_scrape_config};
+use super::report::{NodeReport, update_scrape_config};
 use super::{Arguments, freshness, pods};
 use crate::change::learners;
 use crate::configuration::region_names;
@@ -148,7 +149,7 @@ fn list_warnings(node: &AddedNode, spec: &NodeSpec, root: &Path) -> Vec<String> 
             "the certificate of {template} also has {}. If clients reach {name} under such a name, run: \
              synod certs renew --dir {} --node {name}{flags}",
             join(&node.omitted_hosts),
-            quote(&root)
+            quote_path(root)
         ));
     }
     for duplicate in &node.duplicates {

@@ -3,11 +3,10 @@
 use std::path::Path;
 
 use anyhow::Result;
+use base::shell::{quote, quote_path};
 use layout::ClusterDirectory;
 use layout::Ports;
 use layout::kubernetes::{Installation, Pod, Region, SECRETS_FILE, VALUES_FILE, region_file};
-
-use super::report::quote;
 
 /// The local port for the admin port of the first pod. Those of the others follow it.
 const FIRST_FORWARDED_PORT: usize = 17481;
@@ -38,7 +37,7 @@ pub(super) fn import_command(directory: &ClusterDirectory, region: &Region) -> O
         .ok()
         .filter(|values| !values.is_complete())?;
     let (helm, release) = (helm(installation, &region.name), &installation.release);
-    let root = quote(&directory.root());
+    let root = quote_path(directory.root());
     Some(format!(
         "{helm} get values {release} -o json | synod init {root} --import-values -"
     ))
@@ -116,16 +115,16 @@ pub(crate) fn port_forwards(directory: &ClusterDirectory) -> Result<(Vec<String>
 }
 
 fn format_upgrade(installation: &Installation, root: &Path, region: &str, flags: &str) -> String {
-    let [values, secrets] = [VALUES_FILE, SECRETS_FILE].map(|name| quote(&region_file(root, region, name)));
+    let [values, secrets] = [VALUES_FILE, SECRETS_FILE].map(|name| quote_path(region_file(root, region, name)));
     let (helm, release, chart) = (
         helm(installation, region),
         &installation.release,
-        quote(&installation.chart),
+        quote_path(&installation.chart),
     );
     format!("{helm} upgrade --install {release} {chart}{flags} -f {values} -f {secrets}")
 }
 
 fn context(installation: &Installation, region: &str) -> String {
     let known = installation.regions.iter().find(|known| known.name == region);
-    quote(&known.and_then(|known| known.context.as_deref()).unwrap_or(region))
+    quote(known.and_then(|known| known.context.as_deref()).unwrap_or(region))
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use base::shell::quote_path;
 use layout::kubernetes::{Installation, InstallationError, VALUES_FILE, ValuesFile, region_file};
 use layout::{ClusterDirectory, LayoutError};
 use serde_json::json;
@@ -11,7 +12,6 @@ use serde_json::json;
 use super::Arguments;
 use super::helm::upgrade_commands;
 use super::procedure::Procedure;
-use super::report::quote;
 use crate::output::print_result;
 
 pub(super) fn run(arguments: &Arguments) -> Result<()> {
@@ -81,7 +81,7 @@ fn rebuild(arguments: &Arguments, releases: &[ValuesFile]) -> Result<()> {
         "Give {} to every client, and take the other steps with `synod certs rotate-ca --dir {}`. Before step 3, issue \
          each application a new certificate with `synod certs client`.",
         directory.ca_file().display(),
-        quote(&root)
+        quote_path(root)
     ));
     procedure.print(&format!(
         "Rebuilt {}, with the nodes' certificates and a new CA.",

@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use anyhow::Result;
+use base::shell::quote_path;
 use layout::certs::CertificateFiles;
 use layout::kubernetes::{Network, Region, SECRETS_FILE, VALUES_FILE, region_file};
 use layout::{CA_DIR, Ports, ROOT_CLIENT, SCRAPE_CONFIG_FILE, TOKEN_FILE};
@@ -13,7 +14,7 @@ use serde::Serialize;
 use super::Arguments;
 use super::helm::{install_command, kubectl};
 use super::kubernetes::{KubernetesPlan, ZONES_PER_REGION};
-use super::report::{TWO_REGIONS, Tolerance, describe_monitoring, quote};
+use super::report::{TWO_REGIONS, Tolerance, describe_monitoring};
 
 #[derive(Debug, Serialize)]
 pub(super) struct KubernetesReport {
@@ -156,7 +157,7 @@ impl fmt::Display for KubernetesReport {
             self.ca_file.display()
         )?;
         if let Some((certificate, key)) = self.client_cert_file.as_ref().zip(self.client_key_file.as_ref()) {
-            let [ca, certificate, key, root] = [&self.ca_file, certificate, key, &self.root].map(quote);
+            let [ca, certificate, key, root] = [&self.ca_file, certificate, key, &self.root].map(quote_path);
             writeln!(
                 f,
                 "\nThe nodes reject clients without a certificate. Use yours with etcdctl, and issue one for each \

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
+use base::shell::{quote, quote_path};
 use clap::Args;
 use client::admin_http::split_keyspace;
 use client::connection::TlsOptions;
@@ -14,7 +15,6 @@ use settings::parse_duration;
 use status::NodeStatus;
 
 use super::helm::port_forwards;
-use crate::advice::quote;
 
 /// How a command compares the directory with its cluster.
 #[derive(Debug, Args)]
@@ -73,7 +73,7 @@ impl DirectoryEndpoints {
             "the command asks every pod what it has loaded, so forward their admin ports first:\n  {}\n\
              Then run:\n  synod certs {subcommand} --dir {} --endpoints {}",
             commands.join("\n  "),
-            quote(&directory.root().to_string_lossy()),
+            quote_path(directory.root()),
             endpoints.join(",")
         ))
     }
@@ -81,10 +81,10 @@ impl DirectoryEndpoints {
     /// Returns the given endpoints and TLS options as flags to append to a command.
     pub(crate) fn format_flags(&self) -> String {
         let (trust, endpoints) = (&self.trust, self.endpoints.join(","));
-        let file = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
+        let file = |path: &Option<PathBuf>| path.as_ref().map(quote_path);
         let switch = |value: Option<bool>| value.map(|value| value.to_string());
         let flags = [
-            ("--endpoints ", (!endpoints.is_empty()).then_some(endpoints)),
+            ("--endpoints ", (!endpoints.is_empty()).then(|| quote(&endpoints))),
             ("--cacert ", file(&trust.cacert)),
             ("--cert ", file(&trust.cert)),
             ("--key ", file(&trust.key)),
@@ -92,7 +92,7 @@ impl DirectoryEndpoints {
             ("--insecure-transport=", switch(trust.insecure_transport)),
         ];
         let given = flags.into_iter();
-        String::from_iter(given.filter_map(|(flag, value)| Some(format!(" {flag}{}", quote(&value?)))))
+        String::from_iter(given.filter_map(|(flag, value)| Some(format!(" {flag}{}", value?))))
     }
 
     /// Combines the given endpoints and TLS options with those of the directory.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use base::shell::quote;
 use layout::kubernetes::{Installation, InstallationError, Pod};
 use layout::{ClusterDirectory, NODE_DAYS};
 use serde_json::{Value, json};
@@ -10,7 +11,6 @@ use serde_json::{Value, json};
 use super::helm::{explain_import, kubectl, synod_in_pod};
 use super::report::update_scrape_config;
 use super::system::nested_system;
-use crate::advice::quote;
 use crate::output::{format_warnings, print_result};
 
 /// The name of each region's StatefulSet.

@@ -1,6 +1,7 @@
 //! `synod init --add-region` and `--remove-region`, for the directory of `synod init --kubernetes`.
 
 use anyhow::{Result, ensure};
+use base::shell::quote_path;
 use layout::ClusterDirectory;
 use layout::kubernetes::{InstallationError, Pod, Region, ValuesFile};
 
@@ -9,7 +10,6 @@ use super::add_node::open;
 use super::freshness::{self, RunningMember};
 use super::helm::{IMPORT_REASON, helm, import_command, install_command, kubectl, upgrade_commands_of};
 use super::procedure::Procedure;
-use super::report::quote;
 
 pub(super) fn add(arguments: &Arguments, region: &Region) -> Result<()> {
     let (mut directory, mut region) = (open(arguments)?, region.clone());
@@ -73,7 +73,7 @@ pub(super) fn remove(arguments: &Arguments, name: &str) -> Result<()> {
         ),
         format!("{kubectl} delete pvc{claims}"),
         format!("{kubectl} delete secret synod-certificates synod-tls synod-operators --ignore-not-found"),
-        format!("rm -r {}", quote(&dir)),
+        format!("rm -r {}", quote_path(&dir)),
     ];
     procedure.step(
         "Then uninstall the region, and delete its disks, its keys and its files:",

@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use base::shell::{option, quote, quote_path};
 use layout::certs::CertificateFiles;
 use layout::{
     CA_DIR, ClusterDirectory, ClusterLayout, NodeLayout, ROOT_CLIENT, SCRAPE_CONFIG_FILE, SETTINGS_FILE, TOKEN_FILE,
@@ -78,7 +79,7 @@ impl NodeReport {
             peer_address: node.member.address.clone(),
             client_endpoint: node.client_endpoint(),
             admin_endpoint: node.admin_endpoint(),
-            command: format!("synod start --settings {}", quote(&directory.join(SETTINGS_FILE))),
+            command: format!("synod start --settings {}", quote_path(directory.join(SETTINGS_FILE))),
             directory,
         }
     }
@@ -109,7 +110,8 @@ impl InitReport {
             } else {
                 ""
             };
-            format!("synod keyspace goal default --survive {survive} --home {home}{risk}")
+            let option = option("--home", home);
+            format!("synod keyspace goal default --survive {survive} {option}{risk}")
         });
         let client = CertificateFiles::for_client(&root.join(CA_DIR), ROOT_CLIENT);
         let is_closed = arguments.requires_client_certificates();
@@ -198,15 +200,15 @@ impl InitReport {
         let admin: Vec<&str> = self.nodes.iter().map(|node| node.admin_endpoint.as_str()).collect();
         let clients: Vec<&str> = self.nodes.iter().map(|node| node.client_endpoint.as_str()).collect();
         let first = &self.nodes[0];
-        let absolute = |file: &PathBuf| quote(&std::path::absolute(file).unwrap_or_else(|_| file.clone()));
+        let absolute = |file: &PathBuf| quote(std::path::absolute(file).unwrap_or_else(|_| file.clone()));
         writeln!(f, "\nThen create the cluster, and write a key:")?;
         writeln!(
             f,
             "  export SYNOD_ENDPOINTS={} SYNOD_CLI_TOKEN_FILE={}",
-            quote(&admin.join(",")),
+            quote(admin.join(",")),
             absolute(&self.token_file)
         )?;
-        writeln!(f, "  export SYNOD_CLIENT_ENDPOINTS={}", quote(&clients.join(",")))?;
+        writeln!(f, "  export SYNOD_CLIENT_ENDPOINTS={}", quote(clients.join(",")))?;
         if self.tls {
             writeln!(f, "  export ETCDCTL_CACERT={}", absolute(&self.ca_file))?;
         }
@@ -228,7 +230,7 @@ impl InitReport {
         write!(f, "\nThe console is at {scheme}{}/.", first.admin_endpoint)?;
         self.write_client_endpoints(f)?;
         if self.client_cert_file.is_some() {
-            let root = quote(&self.root);
+            let root = quote_path(&self.root);
             write!(
                 f,
                 "\n\nThe nodes reject clients without a certificate. Issue one for each application:"
@@ -331,16 +333,4 @@ pub(super) fn describe_monitoring(file: &Path) -> String {
          Copy dashboards/rules into its directory for the dashboards and alerts.",
         file.display()
     )
-}
-
-/// Returns a path or other text as one word of a shell command.
-pub(super) fn quote(word: &impl AsRef<Path>) -> String {
-    let word = word.as_ref().to_string_lossy();
-    if word
-        .chars()
-        .all(|letter| letter.is_alphanumeric() || "/._-:,".contains(letter))
-    {
-        return word.into_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
 }

@@ -2,6 +2,7 @@
 
 use admin_api::keyspaces::KeyspaceRequest;
 use anyhow::{Context, Result, anyhow, bail};
+use base::shell::quote;
 use clap::Args;
 use client::admin::calls;
 use client::survey::availability::Availability;
@@ -26,7 +27,7 @@ use crate::change::comparison::ConfigComparison;
 use crate::configuration::read_modes::{self, DEFAULT_WRITE_RATE, WriteOptions};
 use crate::configuration::target::target;
 use crate::keyspace_client::AdminTarget;
-use crate::output::print_step;
+use crate::output::{print_report, print_step};
 use crate::risk::RiskKind;
 
 #[derive(Debug, Args)]
@@ -106,7 +107,14 @@ impl CreateArgs {
             return request.run(&nodes);
         }
         // The nodes check the goal against the members of `default`, and `derive` against those in the regions.
-        nodes.send(&request.request(DEFAULT, true))?;
+        let check = GoalRequest {
+            name: DEFAULT,
+            goal: request.goal.clone(),
+            // `default` does not get the goal, so its risks do not matter.
+            accept: &[RiskKind::OneNodeStops],
+            dry_run: true,
+        };
+        check.send(&nodes, true)?;
         let live = ClusterStatus::fetch_all(&nodes.admin)?;
         let now = self.spec(None, protection).members(&live, &self.home)?;
         let system = request.goal.derive(now.members(), &[], None, &live.round_trips())?;
@@ -131,7 +139,6 @@ impl CreateArgs {
             accept: &self.accept,
             dry_run: self.dry_run,
             for_restore: false,
-            validate_on_nodes: false,
             placement: self.placement.choice(),
             everywhere: self.everywhere.then_some(&self.writes),
             protection,
@@ -154,8 +161,6 @@ pub(crate) struct KeyspaceSpec<'a> {
     pub(crate) dry_run: bool,
     /// Whether a new keyspace rejects clients until a backup or a live etcd has been copied into it.
     pub(crate) for_restore: bool,
-    /// Whether a dry run asks the nodes to validate the request, which needs a token.
-    pub(crate) validate_on_nodes: bool,
     /// If set, the preview also shows the cost of local reads with these write options.
     pub(crate) everywhere: Option<&'a WriteOptions>,
     /// If set, a new keyspace rejects clients until it has these restrictions.
@@ -179,7 +184,6 @@ impl<'a> KeyspaceSpec<'a> {
             accept,
             dry_run: false,
             for_restore: true,
-            validate_on_nodes: false,
             placement: PlacementChoice::default(),
             everywhere: None,
             protection: None,
@@ -215,10 +219,10 @@ impl<'a> KeyspaceSpec<'a> {
             let placement = self.placement.to_request();
             let configuration = self.configuration(&live, home)?;
             // If the name is taken, the nodes reject the request and explain what to do.
-            if present.is_none() || self.dry_run {
+            if present.is_none() {
                 self.preview(&live, &configuration, home)?;
             }
-            if self.dry_run && (self.validate_on_nodes || placement.is_some()) {
+            if self.dry_run {
                 nodes.send(&KeyspaceRequest::CheckCreate {
                     placement: placement.clone(),
                     name: name.to_owned(),
@@ -350,7 +354,13 @@ impl<'a> KeyspaceSpec<'a> {
             assessment: Some(&assessment),
             accept: self.accept,
         };
-        self.print("info", comparison.table_with_titles(["default", self.name]).trim_end());
+        let table = comparison.table_with_titles(["default", self.name]);
+        if self.for_restore {
+            table.lines().for_each(|line| eprintln!("{line}"));
+        } else {
+            let summary = format!("{} gets the quorum system {}", self.name, wanted.spec());
+            print_report("info", table.trim_end(), &summary, comparison.json());
+        }
         if let regions @ [_, ..] = self.placement.regions() {
             let names: Vec<&str> = wanted.members().iter().map(|member| member.name.as_str()).collect();
             let text = format!("only {} get a replica: {}", describe_regions(regions), names.join(", "));
@@ -366,7 +376,7 @@ impl<'a> KeyspaceSpec<'a> {
             );
             let planned = known.planned(rate, Some(writes.write_within.unwrap_or_default()));
             let trades = planned.compare_read_modes(wanted, leader, &round_trips, known.leases);
-            self.print("info", &read_modes::table(&trades, &planned));
+            read_modes::print(&trades, &planned);
         }
         if self.system.is_none()
             && !self.for_restore
@@ -374,8 +384,7 @@ impl<'a> KeyspaceSpec<'a> {
         {
             self.print("info", &text);
         }
-        // The dry run of a migration must reject everything that the real run would reject.
-        comparison.check_risks(self.dry_run && !self.for_restore)
+        comparison.check_risks()
     }
 }
 
@@ -389,7 +398,7 @@ fn describe_alternative(
     let options = |other: &Configuration| {
         let risks = risks_of_new_keyspace(cluster, other, &[]);
         let risks = Vec::from_iter(risks.iter().map(|added| format!(" --accept-risk {}", added.risk)));
-        format!("--system '{}'{}", other.spec(), risks.concat())
+        format!("--system {}{}", quote(other.spec().to_string()), risks.concat())
     };
     if let [one, other] = &planned.units(FailureDomain::Region)[..] {
         if let Some(site) = [one, other].into_iter().find(|site| commits_alone(planned, &site.name)) {

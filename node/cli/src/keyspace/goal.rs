@@ -150,7 +150,9 @@ impl GoalRequest<'_> {
     /// Shows the effect of the goal, sets it, and waits until it is in force.
     pub(super) fn run(&self, nodes: &KeyspaceClient<'_>) -> Result<()> {
         // Validate first, so that a rejection is reported with the node's own message.
-        nodes.send(&self.request(self.name, true))?;
+        if let Some(risks) = self.send(nodes, true)? {
+            eprintln!("warning: {risks}");
+        }
         let live = nodes.live(self.name)?;
         let (before, after) = (live.newest(), self.derive(&live)?);
         if !before.is_same(&after) {
@@ -164,8 +166,8 @@ impl GoalRequest<'_> {
                 assessment: None,
                 accept: &accept,
             };
-            comparison.print(false);
-            comparison.check_risks(self.dry_run)?;
+            comparison.print();
+            comparison.check_risks()?;
         }
         self.check_region_risk(&live, &after)?;
         if self.goal.home.is_none() && live.most_current().home.is_empty() {
@@ -185,7 +187,7 @@ impl GoalRequest<'_> {
 
     /// Sets the goal without any check of risks, and waits until it is in force.
     pub(super) fn set(&self, nodes: &KeyspaceClient<'_>) -> Result<()> {
-        nodes.send(&self.request(self.name, false))?;
+        self.send(nodes, false)?;
         let is_set = |status: &NodeStatus, goal: &GoalStatus| {
             (goal.survive, goal.adapt) == (self.goal.survive, self.goal.adapt)
                 && self.goal.home.as_ref().is_none_or(|home| *home == status.home)
@@ -193,15 +195,23 @@ impl GoalRequest<'_> {
         wait_until_in_force(nodes, self.name, is_set)
     }
 
-    /// Returns the request that gives the keyspace `name` this goal.
-    pub(super) fn request(&self, name: &str, dry_run: bool) -> KeyspaceRequest {
-        KeyspaceRequest::Goal {
-            name: name.to_owned(),
+    /// Requests the goal, and returns the risks that it has because voters are down (M20).
+    pub(super) fn send(&self, nodes: &KeyspaceClient<'_>, dry_run: bool) -> Result<Option<String>> {
+        let request = |accept| KeyspaceRequest::Goal {
+            name: self.name.to_owned(),
             survive: Some(self.goal.survive),
             home: self.goal.home.clone(),
             adapt: self.goal.adapt,
+            accept,
             dry_run,
+        };
+
+        // While all members vote, the node has no risk to accept, and no reason to wait.
+        let live = nodes.live(self.name);
+        if live.is_ok_and(|live| !Availability::evaluate(&live).unavailable().is_empty()) {
+            return nodes.send_with_retries(&request(RiskKind::to_risks(self.accept)));
         }
+        nodes.send(&request(Vec::new()))
     }
 
     /// Returns the configuration that the leader is expected to derive.
@@ -240,9 +250,6 @@ impl GoalRequest<'_> {
             added.description
         );
         print_step("risk", &text);
-        if self.dry_run {
-            return Ok(());
-        }
         Err(UnacceptedRisksError {
             risks: vec![added.risk],
             keyspaces: vec![self.name.to_owned()],

@@ -13,7 +13,7 @@ use tabled::builder::Builder;
 use tabled::settings::Style;
 
 use crate::node_names::NodeNames;
-use crate::output::{is_json, print_json};
+use crate::output::{is_json, print_result};
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -24,11 +24,12 @@ pub(super) struct ListArgs {
 impl ListArgs {
     pub(super) fn run(&self) -> Result<()> {
         let all = AdminClient::anonymous(&self.admin).send(&calls::list_keyspaces())?;
-        if is_json() {
-            print_json(json!(all));
-            return Ok(());
-        }
-        let names = NodeNames::fetch(&self.admin);
+        // JSON has the numbers of nodes.
+        let names = if is_json() {
+            NodeNames::default()
+        } else {
+            NodeNames::fetch(&self.admin)
+        };
         let mut table = Builder::default();
         table.push_record([
             "keyspace",
@@ -44,10 +45,14 @@ impl ListArgs {
             .any(|shown| shown.goal.is_some() || shown.leader_lacks_quorum);
         let mut endpoints = self.admin.endpoints.iter().filter(|_| needs_verdict);
         let verdict = endpoints.find_map(|endpoint| verdict::fetch_from(endpoint, self.admin.timeout).ok());
+        let mut listed = Vec::new();
         for shown in all {
             let judged = verdict.as_ref().and_then(|verdict| verdict.keyspace(&shown.name));
             let known = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
             let notes = notes(&shown, judged, &names);
+            let mut json = json!(shown);
+            json["notes"] = json!(notes);
+            listed.push(json);
             table.push_record([
                 shown.name,
                 known(Some(shown.home).filter(|home| !home.is_empty())),
@@ -55,18 +60,18 @@ impl ListArgs {
                 known(shown.leader.map(|leader| names.by_number(leader))),
                 shown.quorum_system,
                 shown.revision.to_string(),
-                notes,
+                notes.join("; "),
             ]);
         }
-        println!("{}", table.build().with(Style::sharp()));
+        print_result(table.build().with(Style::sharp()), listed);
         Ok(())
     }
 }
 
-/// Returns the notes column: everything unusual about a keyspace.
-fn notes(shown: &KeyspaceStatus, judged: Option<&KeyspaceVerdict>, names: &NodeNames) -> String {
+/// Returns the notes: everything unusual about a keyspace.
+fn notes(shown: &KeyspaceStatus, judged: Option<&KeyspaceVerdict>, names: &NodeNames) -> Vec<String> {
     if shown.deleted.is_some() {
-        return "deleted".to_owned();
+        return vec!["deleted".to_owned()];
     }
     let fault = shown.unserved.clone().or_else(|| {
         let full = judged.filter(|judged| judged.reason == Some(Reason::NoSpace));
@@ -132,6 +137,5 @@ fn notes(shown: &KeyspaceStatus, judged: Option<&KeyspaceVerdict>, names: &NodeN
         .chain(shown.handed_back.then(|| "rolled back to etcd".to_owned()))
         .chain(changes)
         .chain(blocker.map(|blocker| blocker.describe(&shown.name)))
-        .collect::<Vec<_>>()
-        .join("; ")
+        .collect()
 }

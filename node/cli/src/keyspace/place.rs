@@ -26,7 +26,7 @@ use crate::change::comparison::ConfigComparison;
 use crate::change::membership::MembershipTracker;
 use crate::change::outcome;
 use crate::keyspace_client::{AdminTarget, KeyspaceClient};
-use crate::output::{is_json, print_step, print_step_with};
+use crate::output::{print_step, print_step_with};
 use crate::risk::RiskKind;
 
 /// How often the command checks the progress of the move.
@@ -162,8 +162,8 @@ impl PlaceArgs {
             assessment: Some(assessment),
             accept: &accept,
         };
-        comparison.print(false);
-        comparison.check_risks(self.dry_run)
+        comparison.print();
+        comparison.check_risks()
     }
 }
 
@@ -278,8 +278,7 @@ impl MoveWatcher<'_> {
 
     fn print_waiting(&mut self, text: &str) {
         if self.printed.insert(text.to_owned()) {
-            let indent = if is_json() { "" } else { "  " };
-            print_step("waiting", &format!("{indent}{text}"));
+            print_step("waiting", &format!("  {text}"));
         }
     }
 

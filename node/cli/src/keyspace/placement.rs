@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use admin_api::keyspaces::InitialPlacement;
 use anyhow::{Context, Result, bail};
+use base::shell::option;
 use clap::{Args, ValueEnum};
 use client::admin::calls;
 use client::admin_http::split_keyspace;
@@ -193,7 +194,7 @@ pub(super) fn backup_warning(keyspace: &KeyspaceStatus, live: &ClusterStatus) ->
     };
     let option = match regions {
         [] => "--all-nodes".to_owned(),
-        _ => format!("--regions {}", regions.join(",")),
+        _ => option("--regions", regions.join(",")),
     };
     is_missing.then(|| {
         format!(

@@ -8,7 +8,7 @@ use clap::Args;
 use client::survey::reads::{trade_offs, writes_per_second};
 use status::{NoReadLeaseReason, NodeStatus};
 
-use crate::configuration::read_modes::{DEFAULT_WRITE_RATE, WriteOptions, table};
+use crate::configuration::read_modes::{self, DEFAULT_WRITE_RATE, WriteOptions};
 use crate::keyspace_client::{AdminTarget, KeyspaceClient};
 use crate::output::print_step;
 
@@ -65,7 +65,7 @@ impl ReadsArgs {
             .unwrap_or(DEFAULT_WRITE_RATE);
         let planned = status.reads.planned(rate, write_within);
         if let Some(trades) = trade_offs(status, &planned, &live.round_trips()) {
-            print_step("info", &table(&trades, &planned));
+            read_modes::print(&trades, &planned);
         }
         if changes && !self.dry_run {
             return set_read_mode(&nodes, name, write_within);

@@ -76,6 +76,12 @@ impl MemberEditor<'_> {
         self.with_members([self.current.members(), &[member]].concat())
     }
 
+    /// Adds a learner, and makes it a voter in the same change.
+    pub(super) fn add_voter(&self, new: &NewMember<'_>) -> Result<Configuration> {
+        let added = self.add(new)?;
+        self.with_members(MemberEditor::new(&added).edited_members(new.name, |member| member.role = Role::Voter)?)
+    }
+
     pub(super) fn set_role(&self, member: &str, role: Role) -> Result<Configuration> {
         self.update(member, |member| member.role = role)
     }

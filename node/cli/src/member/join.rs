@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use base::shell::{quote, quote_path};
 use base::text::trimmed;
 use client::admin_http::keyspace_of;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
@@ -24,6 +25,7 @@ use crate::output::{is_json, print_step, print_step_with};
 pub(super) fn add(add: &AddArgs) -> Result<()> {
     let (options, name) = (&add.options, trimmed(&add.name));
     let admin = &options.common.admin;
+    check_output(add.out.as_deref())?;
     let live = ClusterStatus::fetch(admin)?;
     let mut has_run = false;
     if let Some(known) = live.newest().members().iter().find(|member| member.name == name) {
@@ -33,7 +35,7 @@ pub(super) fn add(add: &AddArgs) -> Result<()> {
                 "{name} is already a member, at {}. If it has moved with its disk: synod member update {name} --address {address}. If \
                  it starts on an empty disk: synod member replace {name} --address {address}",
                 known.address,
-                address = add.address
+                address = quote(&add.address)
             );
         }
         has_run = activity::has_run(&ClusterStatus::fetch_all(admin)?, known);
@@ -61,9 +63,13 @@ pub(super) fn add(add: &AddArgs) -> Result<()> {
             address: &add.address,
             client_url: &add.client_url,
         };
+        if options.dry_run && add.voter {
+            // The promotion can be rejected too, so the preview covers both changes.
+            return change_member(options, |goal| goal.add_voter(&new));
+        }
         change_member(options, |goal| goal.add(&new))?;
     }
-    if options.dry_run {
+    if options.dry_run && !add.voter {
         return Ok(());
     }
     if has_run {
@@ -72,7 +78,7 @@ pub(super) fn add(add: &AddArgs) -> Result<()> {
             replace_command(admin, name)
         );
         print_step("running", &words);
-    } else {
+    } else if !options.dry_run {
         write(
             &ClusterStatus::fetch(admin)?,
             name,
@@ -103,6 +109,7 @@ fn check_unused(newest: &Configuration, add: &AddArgs) -> Result<()> {
 
 pub(super) fn replace(replace: &ReplaceArgs) -> Result<()> {
     let (options, address) = (&replace.options, replace.address.as_deref());
+    check_output(replace.out.as_deref())?;
     let (live, activity) = activity::query(&options.common.admin, &replace.member)?;
     let goal = MemberEditor::new(live.newest());
     let member = goal.find(&replace.member)?;
@@ -203,6 +210,20 @@ fn replace_command(admin: &Endpoints, name: &str) -> String {
     format!("synod member replace {name}{}", keyspace.unwrap_or_default())
 }
 
+/// Fails if the join document has no directory to go to, before the cluster is changed and in a dry run too.
+fn check_output(out: Option<&Path>) -> Result<()> {
+    let Some(path) = out else {
+        return Ok(());
+    };
+    let has_directory = std::path::absolute(path)?.parent().is_some_and(Path::is_dir);
+    ensure!(
+        has_directory && !path.is_dir(),
+        "cannot write {}: --out needs a file in an existing directory",
+        path.display()
+    );
+    Ok(())
+}
+
 /// Writes a member's join document.
 fn write(live: &ClusterStatus, member: &str, disk: JoinDiskState, out: Option<&Path>) -> Result<()> {
     let newest = live.newest();
@@ -238,7 +259,8 @@ fn write(live: &ClusterStatus, member: &str, disk: JoinDiskState, out: Option<&P
         JoinDiskState::Kept => "on its data directory, never on an empty one,",
     };
     let text = format!(
-        "{shown} is written; start node {node} ({name}) {disk} with\n  synod start --settings FILE --join {shown}"
+        "{shown} is written; start node {node} ({name}) {disk} with\n  synod start --settings FILE --join {}",
+        quote_path(path)
     );
     print_step_with("document", &text, json!({ "file": shown.to_string() }));
     Ok(())

@@ -71,7 +71,6 @@ impl TargetKeyspace for RequestedKeyspace<'_> {
     fn check_creation(&self) -> Result<()> {
         let dry_run = KeyspaceSpec {
             dry_run: true,
-            validate_on_nodes: true,
             placement: self.spec.placement.clone(),
             ..self.spec
         };

@@ -3,6 +3,7 @@
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
+use base::text::escape_line;
 use indicatif::{HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use migration::{MigrationMode, Progress, ProgressDisplay, Reporter, format_clients};
 use serde_json::{Value, json};
@@ -118,8 +119,8 @@ impl ProgressDisplay for StatusDisplay {
         self.shown = Some((Instant::now(), gist));
         let copy = format_progress(progress);
         if let Some(terminal) = &self.terminal {
-            return terminal
-                .set_message([line("copy", &copy), line("clients", &clients), line("next", &next)].join("\n"));
+            let lines = [line("copy", &copy), line("clients", &clients), line("next", &next)];
+            return terminal.set_message(lines.map(|line| escape_line(&line)).join("\n"));
         }
         let fields = json!({
             "open": false,

@@ -14,7 +14,7 @@ use super::plan::hypothetical_members;
 use crate::configuration::describe::{describe, to_json};
 use crate::configuration::target::KEYSPACE_KEY;
 use crate::configuration::target::replace_system;
-use crate::output::{invalid_usage, is_json, print_json};
+use crate::output::{invalid_usage, is_json, print_json, print_result};
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("members").required(true).args(["file", "regions"]), after_help = "\
@@ -74,12 +74,8 @@ pub(super) fn run(check: &CheckArgs) -> ExitCode {
         Err(error) => return invalid_usage("quorum check", error),
     };
     match checked {
-        Ok(configuration) if is_json() => {
-            print_json(to_json(&configuration));
-            ExitCode::SUCCESS
-        }
         Ok(configuration) => {
-            print!("{}", describe(&configuration));
+            print_result(describe(&configuration), to_json(&configuration));
             ExitCode::SUCCESS
         }
         Err(faults) if !is_json() => {

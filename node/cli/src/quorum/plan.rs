@@ -25,7 +25,7 @@ use status::ReadsStatus;
 
 use super::plan_table::{commands, table};
 use crate::configuration::read_modes::{DEFAULT_WRITE_RATE, WriteOptions};
-use crate::output::{fail, failure_json, is_json, print_json};
+use crate::output::{fail, failure_json, is_json, print_json, print_result};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -133,13 +133,9 @@ impl PlanInput {
 pub(super) fn run(plan: &PlanArgs) -> ExitCode {
     match plan.compute() {
         Ok((input, requirements, planned)) => {
-            if is_json() {
-                print_json(
-                    json!({ "wish": requirements, "plan": planned, "apply": commands(&input, &requirements, &planned) }),
-                );
-            } else {
-                print!("{}", table(&input, &requirements, &planned));
-            }
+            let apply = commands(&input, &requirements, &planned);
+            let json = json!({ "wish": requirements, "plan": planned, "apply": apply });
+            print_result(table(&input, &requirements, &planned), json);
             ExitCode::SUCCESS
         }
         Err(reason) => {

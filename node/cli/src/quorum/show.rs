@@ -17,7 +17,7 @@ use super::export;
 use crate::change::activation_status;
 use crate::configuration::describe::{self, format_millis, predictions_json};
 use crate::node_names::node_cell;
-use crate::output::{fail, is_json, print_json, print_result};
+use crate::output::{fail, print_result};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -49,10 +49,8 @@ pub(super) fn run(show: &ShowArgs) -> ExitCode {
         let status = live.most_current();
         let file = export::to_file(live.newest(), &status.cluster, keyspace, status.goal.is_some());
         print_result(&file, json!({ "epoch": live.newest().epoch(), "toml": file }));
-    } else if is_json() {
-        print_json(to_json(&live));
     } else {
-        print!("{}", table(&live));
+        print_result(table(&live), to_json(&live));
     }
     for reason in &live.failures {
         eprintln!("synod quorum show: {reason}");
@@ -116,7 +114,7 @@ fn write(live: &ClusterStatus, out: &mut String) -> std::fmt::Result {
     if unknown && !unheard.is_empty() {
         writeln!(
             out,
-            "{} did not respond: add their admin addresses to --endpoints",
+            "warning: {} did not respond: add their admin addresses to --endpoints",
             unheard.join(", ")
         )?;
     }

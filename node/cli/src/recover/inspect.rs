@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
 use backup::recover::{LostCluster, export_changes, export_fenced};
+use base::shell::quote_path;
 use control::recovery::{KeyspaceVerdict, LostNode, RecoveryRecord};
 use serde_json::{Value, json};
 use settings::keyspace::{DEFAULT, KeyspaceRecord};
@@ -143,7 +144,7 @@ fn find_fenced(dir: &Path) -> Result<(PathBuf, RecoveryRecord)> {
     for (earlier, _) in &found {
         eprintln!(
             "warning: the data of an earlier recovery is not exported. To export it, use --inspect {}",
-            earlier.display()
+            quote_path(earlier)
         );
     }
     newest.with_context(|| {

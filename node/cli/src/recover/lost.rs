@@ -3,16 +3,18 @@
 use std::process::ExitCode;
 
 use admin_api::recovery::{RecoverRequest, RecoverResponse, RecoveredKeyspace};
+use base::shell::option;
 use client::admin::{AdminClient, calls};
 use client::survey::cluster_status::Endpoints;
-use control::recovery::RecoveryRisk;
+use control::recovery::{RecoveryError, RecoveryRisk};
+use serde_json::json;
 use settings::keyspace::DEFAULT;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
 use crate::change::outcome::Outcomes;
 use crate::node_names::NodeNames;
-use crate::output::{fail, print_result_with_advice};
+use crate::output::{fail, print_assessed_result};
 
 pub(super) fn run(mut client: AdminClient, nodes: &Endpoints, request: &RecoverRequest) -> ExitCode {
     let response = match client.send(&calls::recover(request)) {
@@ -35,11 +37,15 @@ pub(super) fn run(mut client: AdminClient, nodes: &Endpoints, request: &RecoverR
     };
     let text = lines.concat().join("\n");
     if request.dry_run {
-        print_result_with_advice(text, &response);
-    } else {
-        print_result_with_advice(text, outcomes.add_warnings(&response));
+        let is_accepted = response.risks.iter().all(|risk| request.accept.contains(risk));
+        let rejection = (!is_accepted).then(|| RecoveryError::UnacceptedRisks(response.risks.clone()));
+        let mut json = json!(response);
+        json["error"] = json!(rejection.as_ref().map(ToString::to_string));
+        print_assessed_result(&text, json);
+        return rejection.map_or(ExitCode::SUCCESS, |error| fail("recover", error));
     }
-    outcomes.print();
+    print_assessed_result(&text, outcomes.add_warnings(&response));
+    outcomes.print_text();
 
     let mut code = ExitCode::SUCCESS;
     for keyspace in &response.keyspaces {
@@ -158,7 +164,10 @@ fn next_steps(request: &RecoverRequest, response: &RecoverResponse) -> Vec<Strin
                     "These results do not hold if {names} have gone on without the others, in a recovery of their own."
                 ),
                 format!("This dry run has changed nothing. To go on without {names}, on one side of a partition only:"),
-                format!("  synod recover --lost {selectors} --yes{risks}"),
+                format!(
+                    "  synod recover {option} --yes{risks}",
+                    option = option("--lost", &selectors)
+                ),
             ]
         }
         (Some(id), false) if !response.not_fenced.is_empty() => {
@@ -184,7 +193,10 @@ fn next_steps(request: &RecoverRequest, response: &RecoverResponse) -> Vec<Strin
             } else {
                 format!("Nothing was changed: recovery {id} is complete.")
             },
-            format!("When those nodes run again: synod recover --rejoin {selectors} --yes"),
+            format!(
+                "When those nodes run again: synod recover {option} --yes",
+                option = option("--rejoin", &selectors)
+            ),
             "If they never will, remove them with `synod member remove`, and add others.".to_owned(),
         ],
     }

@@ -69,7 +69,7 @@ pub(super) struct Arguments {
     /// Builds a snapshot from the data directory of a stopped node; repeat for each remaining node
     #[arg(long, value_name = "DIR", requires_all = ["settings", "to"])]
     from: Vec<PathBuf>,
-    /// With --lost: shows the result for each keyspace, and changes nothing
+    /// With --lost or --delete-fenced: shows the result and changes nothing; fails if the command would
     #[arg(long, conflicts_with_all = ["rejoin", "inspect", "from"])]
     dry_run: bool,
     /// Confirms --lost, --rejoin or --delete-fenced
@@ -138,7 +138,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
                 accept: accept.collect(),
                 dry_run: arguments.dry_run || !arguments.yes,
             };
-            exit_code("recover", delete_fenced::run(client(), &request))
+            exit_code("recover", delete_fenced::run(client(), &request, arguments.dry_run))
         }
         None if arguments.lost.is_empty() => {
             let request = admin_api::recovery::RejoinRequest {

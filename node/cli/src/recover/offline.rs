@@ -7,6 +7,8 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, bail};
 use backup::recover::{LostCluster, RecoveryResult, recover};
+use base::shell::quote_path;
+use base::text::escape_line;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 use settings::keyspace::{DEFAULT, KeyspaceRecord};
@@ -57,7 +59,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
                 "snapshot": summary_json(&recovered.facts),
                 "slots": { "certain": slots.certain, "adopted": slots.adopted, "lost": slots.lost, "unknown": slots.unknown },
                 "possible_loss_after_revision": slots.possible_loss_after,
-                "next": next,
+                "next": Vec::from_iter(next.lines().map(str::trim)),
                 // The rest of the text has keys.
                 "advice": Advice::find_all(&next),
             });
@@ -119,7 +121,7 @@ fn recover_snapshot(arguments: &Arguments) -> Result<(RecoveryResult, PathBuf)> 
     });
     let recovered = recover(&lost, &arguments.to, &mut |directory: &Path, looked| {
         if let Some(bar) = &bar {
-            bar.set_message(format!("{}/{}", directory.display(), looked.part));
+            bar.set_message(escape_line(&format!("{}/{}", directory.display(), looked.part)));
             bar.set_length(looked.of.max(looked.bytes));
             bar.set_position(looked.bytes);
         }
@@ -133,7 +135,7 @@ fn recover_snapshot(arguments: &Arguments) -> Result<(RecoveryResult, PathBuf)> 
 }
 
 fn next_steps(arguments: &Arguments, report: &Path) -> String {
-    let (to, report, name) = (arguments.to.display(), report.display(), &arguments.keyspace);
+    let (to, report, name) = (quote_path(&arguments.to), report.display(), &arguments.keyspace);
     if name != DEFAULT {
         return format!(
             "The report is in {report}. Next, while the cluster runs, recreate {name}. The second command erases what is left of the \

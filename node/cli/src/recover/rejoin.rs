@@ -10,7 +10,7 @@ use client::admin::{AdminClient, AdminError, FailureKind, calls};
 use client::survey::cluster_status::Endpoints;
 
 use crate::change::outcome::Outcomes;
-use crate::output::print_result;
+use crate::output::print_assessed_result;
 
 /// The bounds of the pause between two requests. It grows with the wait, because each request polls all keyspaces.
 const MIN_PAUSE: Duration = Duration::from_millis(300);
@@ -38,8 +38,8 @@ pub(super) fn run(mut client: AdminClient, nodes: &Endpoints, request: &RejoinRe
     }
     let outcomes = Outcomes::fetch_all(nodes, &mut client);
     let text = format!("Rejoined: {}. {rest}", request.nodes.join(", "));
-    print_result(text, outcomes.add_warnings(&response));
-    outcomes.print();
+    print_assessed_result(&text, outcomes.add_warnings(&response));
+    outcomes.print_text();
     Ok(())
 }
 

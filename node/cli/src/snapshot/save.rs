@@ -213,7 +213,7 @@ impl SaveArgs {
             saved
         };
         let attempt = |name: &str| {
-            let saved = save(name).inspect_err(|reason| eprintln!("{name} is NOT saved: {reason:#}"));
+            let saved = save(name).inspect_err(|reason| eprintln!("warning: {name} is NOT saved: {reason:#}"));
             (name.to_owned(), saved.ok())
         };
 
@@ -227,12 +227,14 @@ impl SaveArgs {
             let (name, regions) = (&keyspace.name, regions_of(&keyspace));
             let place = describe_regions(regions);
             if (self.region.as_ref()).is_some_and(|region| !allows(regions, region)) {
-                eprintln!("{name} is outside --region: it is placed on {place}");
+                eprintln!("note: {name} is outside --region: it is placed on {place}");
                 continue;
             }
             let result = attempt(name);
             if result.1.is_none() && !regions.is_empty() {
-                eprintln!("{name} is on {place}: --endpoints needs one of them, or use --region for a job per region");
+                eprintln!(
+                    "note: {name} is on {place}: --endpoints needs one of them, or use --region for a job per region"
+                );
             }
             results.push(result);
         }

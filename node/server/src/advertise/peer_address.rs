@@ -6,6 +6,7 @@
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use base::shell::quote;
 use quorum::{Epoch, Member, NodeId};
 use settings::normalize::{join_address, split_address};
 use settings::{ListenAddresses, Settings};
@@ -144,9 +145,10 @@ impl AddressCheck {
         };
         format!(
             "this node runs at {actual}, but its recorded peer address is {recorded}, where it does not respond. \
-             If it has moved, {preparation}run: synod member update {} --address {actual}{}",
+             If it has moved, {preparation}run: synod member update {} --address {}{}",
             own.name,
-            url.map_or_else(String::new, |url| format!(" --client-url {url}"))
+            quote(actual.to_string()),
+            url.map_or_else(String::new, |url| format!(" --client-url {}", quote(url)))
         )
     }
 }

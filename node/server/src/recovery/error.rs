@@ -2,6 +2,7 @@
 
 use std::io;
 
+use admin_api::recovery::FencedWritesError;
 use control::recovery::{RecoveryError, SupersededError};
 use control::system_chooser::MemberFitError;
 use engine::requests::RequestError;
@@ -56,11 +57,8 @@ pub(crate) enum ExecutionError {
     NoPlace(MemberFitError),
     #[error("nothing was deleted: {0}. Each named node must run this version, and have been readmitted by --rejoin")]
     NotDeleted(Box<ExecutionError>),
-    #[error(
-        "the fenced data of {0} may have acknowledged writes that the cluster lacks. Export them with `synod recover \
-         --inspect`, and then add --accept-risk lost-writes"
-    )]
-    HasLostWrites(String),
+    #[error(transparent)]
+    HasLostWrites(#[from] FencedWritesError),
     #[error(
         "split brain: {0} was recovered separately. Choose one side, take snapshots of the other, and replace its disks"
     )]

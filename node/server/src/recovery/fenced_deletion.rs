@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use admin_api::recovery::{DeleteFencedRequest, DeleteFencedResponse};
-use control::recovery::RecoveryRisk;
 use control::verdict::FencedMember;
 
 use super::{ExecutionError, RecoveryService, select_nodes};
@@ -28,10 +27,7 @@ impl RecoveryService {
             }
         }
         if !request.dry_run {
-            let lossy = members.iter().find(|member| member.data.may_have_lost_writes);
-            if let Some(member) = lossy.filter(|_| !request.accept.contains(&RecoveryRisk::LostWrites)) {
-                return Err(ExecutionError::HasLostWrites(member.name.clone()));
-            }
+            request.check_risks(&members)?;
             let replies = self.call_each(deletions).await;
             self.fetch_fenced_data(nodes.into_iter()).await;
             replies.into_values().try_for_each(|reply| reply.map(drop))?;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use admin_api::keyspaces::InitialPlacement;
 use base::random::random_u64;
+use base::shell::{option, quote};
 use control::assessment::assess_creation;
 use engine::capacity::admit_keyspace;
 use engine::requests::RequestHandle;
@@ -136,7 +137,8 @@ impl KeyspaceAdmin {
             return Ok(());
         }
         Err(KeyspaceError::permanent(format!(
-            "{name} is not placed in \"{home}\". To move its data there: synod keyspace place {name} --regions REGIONS --home {home}"
+            "{name} is not placed in \"{home}\". To move its data there: synod keyspace place {name} --regions REGIONS {option}",
+            option = option("--home", home)
         )))
     }
 
@@ -150,8 +152,9 @@ impl KeyspaceAdmin {
         let shown = self.show(row, None);
         if home != row.home && home != shown.home {
             return Err(KeyspaceError::permanent(format!(
-                "{name} already exists, with the home region {}. Choose another name, or move it: synod keyspace move {name} --home {home}",
-                shown.home
+                "{name} already exists, with the home region {}. Choose another name, or move it: synod keyspace move {name} {option}",
+                shown.home,
+                option = option("--home", home)
             )));
         }
         let mut had = row.genesis().into_iter().chain(row.newest());
@@ -160,9 +163,9 @@ impl KeyspaceAdmin {
         }
         Err(KeyspaceError::permanent(format!(
             "{name} already exists, with the quorum system {}. Choose another name, or change it: \
-             synod quorum apply --keyspace {name} --system '{}'",
+             synod quorum apply --keyspace {name} --system {}",
             shown.quorum_system,
-            wanted.spec()
+            quote(wanted.spec().to_string())
         )))
     }
 }

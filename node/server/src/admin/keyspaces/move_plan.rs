@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use base::shell::quote;
 use control::assessment::Risk;
 use quorum::planner::plan_durable_for_home;
 use quorum::{Configuration, Proposal, SystemSpec};
@@ -68,7 +69,8 @@ impl MovePlanner<'_> {
         };
         if voters(&members) == voters(self.present) && system != *self.present.spec() {
             return Err(refused(format!(
-                "the voters of {name} do not change. Omit --system, and then: synod quorum apply --keyspace {name} --system '{system}'"
+                "the voters of {name} do not change. Omit --system, and then: synod quorum apply --keyspace {name} --system {}",
+                quote(system.to_string())
             )));
         }
         rule.system = Some(system.to_string());

@@ -2,20 +2,30 @@
 //!
 //! With `-o json`, standard output has only JSON: either one result, or one line per step. A failure ends it with the
 //! step `failed`, unless the result has been printed, because programs parse that as a single document.
+//!
+//! Every warning is in the JSON too: [`warnings`] finds them in the text of a result and in each `eprintln!`, and
+//! [`stream`] decides where they go.
+
+mod stream;
+mod warnings;
 
 use std::fmt::Display;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Error, Result};
 use base::format::PrintFormat;
+use base::text::escape_lines;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::advice::Advice;
 use crate::risk::UnacceptedRisksError;
+use stream::{DocumentKind, JsonStream};
+use warnings::WarningForm;
 
 /// Prints text. With `-o json` it becomes the step `info`, so that no command can mix text into its JSON.
 macro_rules! print {
@@ -27,8 +37,13 @@ macro_rules! println {
     ($($text:tt)+) => { print!("{}\n", format_args!($($text)+)) };
 }
 
+/// Prints a line to standard error. With `-o json`, a warning is also added to the JSON.
+macro_rules! eprintln {
+    ($($text:tt)+) => { $crate::output::print_message(&format!($($text)+)) };
+}
+
 static IS_JSON: AtomicBool = AtomicBool::new(false);
-static HAS_RESULT: AtomicBool = AtomicBool::new(false);
+static STREAM: Mutex<JsonStream> = Mutex::new(JsonStream::new());
 
 /// Selects the format of this process's standard output.
 pub(crate) fn set_format(format: PrintFormat) {
@@ -48,14 +63,46 @@ pub(crate) fn print_text(text: &str) {
     }
 }
 
+/// Implements `eprintln!`.
+pub(crate) fn print_message(message: &str) {
+    base::eprintln!("{message}");
+    if let Some(warning) = warnings::find_in_message(message) {
+        write_stream(|stream| stream.on_warning(warning));
+    }
+}
+
 /// Prints the only result of a command in the selected format. A newline is added to a text that lacks one.
 pub(crate) fn print_result(text: impl Display, json: impl Serialize) {
-    if is_json() {
-        print_json(json);
-    } else {
-        let text = text.to_string();
-        base::println!("{}", text.strip_suffix('\n').unwrap_or(&text));
+    print_document(&text.to_string(), json!(json), DocumentKind::Result(WarningForm::Text));
+}
+
+/// Like [`print_result_with_advice`], for a result whose `warnings` are objects with `keyspaces`, `reason` and `risk`.
+pub(crate) fn print_assessed_result(text: &str, mut json: Value) {
+    json["advice"] = json!(Advice::find_all(text));
+    print_document(text, json, DocumentKind::Result(WarningForm::Report));
+}
+
+/// Prints the preview of a change. Its JSON takes one line, unless it is the `only_output` of a successful command.
+pub(crate) fn print_preview(text: &str, mut json: Value, only_output: bool) {
+    if is_json() && !only_output {
+        warnings::add(&mut json, &find_warnings(text), WarningForm::Report);
+        return write_stream(|stream| stream.on_step(&json));
     }
+    print_document(text, json, DocumentKind::Preview);
+}
+
+fn print_document(text: &str, json: Value, kind: DocumentKind) {
+    if !is_json() {
+        return base::println!("{}", text.strip_suffix('\n').unwrap_or(text));
+    }
+    write_stream(|stream| stream.on_document(json, kind));
+    for warning in warnings::find_in_result(text) {
+        write_stream(|stream| stream.on_warning(warning));
+    }
+}
+
+fn find_warnings(text: &str) -> Vec<String> {
+    Vec::from_iter(warnings::find_in_result(text).map(str::to_owned))
 }
 
 /// Like [`print_result`], and adds the text's advice to the JSON object. The text must not show keys or other data of
@@ -76,15 +123,28 @@ pub(crate) fn format_warnings(warnings: &[String]) -> String {
         .collect()
 }
 
-/// Prints the only result of a command, for callers that have checked [`is_json`].
+/// Prints the only result of a command whose text has no warnings, for callers that have checked [`is_json`].
 pub(crate) fn print_json(json: impl Serialize) {
-    HAS_RESULT.store(true, Ordering::Relaxed);
-    write_json(serde_json::to_string_pretty(&json).expect("results serialize to JSON"));
+    print_result("", json);
 }
 
-/// Prints JSON that is already formatted. Steps or a failure may follow it.
+/// With `-o json`, writes the documents that `event` releases.
+fn write_stream(event: impl FnOnce(&mut JsonStream) -> Vec<String>) {
+    if is_json() {
+        let mut stream = STREAM.lock().unwrap_or_else(PoisonError::into_inner);
+        event(&mut stream).iter().for_each(write_json);
+    }
+}
+
+/// Prints formatted JSON as it is, in any format.
 pub(crate) fn write_json(json: impl Display) {
-    base::println!("{json}");
+    base::output::write_stdout_unescaped(&escape_lines(&format!("{json}\n")));
+}
+
+/// Writes the remaining output, and returns the exit code of a command that has finished with `code`.
+pub(crate) fn finish(code: ExitCode) -> ExitCode {
+    write_stream(JsonStream::flush);
+    base::output::finish(code)
 }
 
 /// Prints one step of a change: as plain text, or as a line of JSON.
@@ -93,17 +153,32 @@ pub(crate) fn print_step(step: &str, text: &str) {
 }
 
 /// Like [`print_step`], and adds the object `fields` to the JSON. A step has `advice` only if its text gives any.
-pub(crate) fn print_step_with(step: &str, text: &str, mut fields: Value) {
+pub(crate) fn print_step_with(step: &str, text: &str, fields: Value) {
     if is_json() {
-        (fields["step"], fields["text"]) = (json!(step), json!(text));
-        let advice = Advice::find_all(text);
-        if !advice.is_empty() {
-            fields["advice"] = json!(advice);
-        }
-        write_json(fields);
+        let unindented = Vec::from_iter(text.lines().map(str::trim_start)).join("\n");
+        write_step(step, text, &unindented, fields);
     } else {
         base::println!("{text}");
     }
+}
+
+/// Prints a step whose `text` has a table or other layout. The JSON has the `summary` and the data in `fields` instead.
+pub(crate) fn print_report(step: &str, text: &str, summary: &str, mut fields: Value) {
+    if is_json() {
+        warnings::add(&mut fields, &find_warnings(text), WarningForm::Report);
+        write_step(step, text, summary, fields);
+    } else {
+        base::println!("{text}");
+    }
+}
+
+fn write_step(step: &str, text: &str, summary: &str, mut fields: Value) {
+    (fields["step"], fields["text"]) = (json!(step), json!(summary));
+    let advice = Advice::find_all(text);
+    if !advice.is_empty() {
+        fields["advice"] = json!(advice);
+    }
+    write_stream(|stream| stream.on_step(&fields));
 }
 
 /// Returns exit code 0 on success, and otherwise calls [`fail`].
@@ -115,7 +190,7 @@ pub(crate) fn exit_code(command: &str, result: Result<()>) -> ExitCode {
 pub(crate) fn print_error(command: &str, error: impl Into<Error>) {
     let error = error.into();
     print_failure_json(&error);
-    eprintln!("synod {command}: {error:#}");
+    base::eprintln!("synod {command}: {error:#}");
 }
 
 /// Prints an error, and returns exit code 1.
@@ -132,9 +207,7 @@ pub(crate) fn invalid_usage(command: &str, error: impl Into<Error>) -> ExitCode 
 
 /// With `-o json`, ends standard output with a line that programs such as the Kubernetes operator can parse.
 pub(crate) fn print_failure_json(error: &Error) {
-    if is_json() && !HAS_RESULT.load(Ordering::Relaxed) {
-        write_json(failure_json(error));
-    }
+    write_stream(|stream| stream.on_failure(failure_json(error)));
 }
 
 /// Returns the step `failed`.
