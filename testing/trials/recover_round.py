@@ -66,7 +66,8 @@ class Round:
 
     def recover(self) -> float:
         sites, command = self.sites, ["recover", "--lost", self.site]
-        verdicts = {keyspace["name"]: keyspace["verdict"] for keyspace in sites.query(*command, "--dry-run")["keyspaces"]}
+        preview = sites.query(*command, "--dry-run", "--accept-risk=lost-writes,no-quorum")
+        verdicts = {keyspace["name"]: keyspace["verdict"] for keyspace in preview["keyspaces"]}
         risky = {name: verdict for name, verdict in verdicts.items() if verdict not in ("unaffected", "no_loss")}
         require(risky == self.risky and verdicts.keys() >= {*self.clients, "deleted"}, f"the verdicts are {verdicts}")
         command.append("--yes")

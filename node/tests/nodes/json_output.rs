@@ -2,6 +2,7 @@
 
 use serde_json::{Deserializer, Value, json};
 
+use crate::output_parity::strings;
 use crate::support::admin::{run_ok, run_until, synod};
 use crate::support::{Cluster, free_port};
 
@@ -130,10 +131,16 @@ async fn all_commands(cluster: &Cluster) -> Vec<String> {
 async fn find_fault(cluster: &Cluster, line: &str, code: i32, field: &str) -> Option<String> {
     let output = synod(cluster, &Vec::from_iter(line.split(' ').chain(["-o", "json"]))).await;
     let values: Result<Vec<Value>, _> = Deserializer::from_slice(&output.stdout).into_iter().collect();
-    let last = values.unwrap_or_default().pop().unwrap_or_default();
+    let mut values = values.unwrap_or_default();
+    let has_layout = values
+        .iter()
+        .flat_map(strings)
+        .any(|text| text.contains(['│', '─']) || text.contains("Usage: "));
+    let last = values.pop().unwrap_or_default();
     let is_usage_error = output.stderr.starts_with(b"error:");
     let is_expected = output.status.code() == Some(code)
         && last.pointer(field).is_some()
+        && (!has_layout || field == "/script")
         && is_usage_error == line.ends_with("--unknown");
     (!is_expected).then(|| format!("synod {line}: expected code {code} and {field} in {output:?}"))
 }

@@ -51,14 +51,18 @@ async fn the_weights_follow_the_goal_the_home_and_the_members_until_a_system_end
     let goal = "keyspace goal default --survive zone --home us";
     let refusal = run_failing(&cluster, &words(goal)).await;
     assert!(refusal.contains("--accept-risk one-region"), "{refusal}");
-    run_ok(&cluster, &words(&format!("{goal} --dry-run"))).await;
+    run_ok(&cluster, &words(&format!("{goal} --accept-risk one-region --dry-run"))).await;
     assert!(
         run_ok(&cluster, &words("keyspace goal default"))
             .await
             .contains("has no goal")
     );
     let output = run_ok(&cluster, &words(&format!("{goal} --accept-risk one-region -o json"))).await;
-    let done: Value = serde_json::from_str(output.lines().last().expect("a line")).expect("JSON");
+    let mut steps = output
+        .lines()
+        .map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+    assert_eq!(steps.next_back().expect("a line")["step"], "outcome");
+    let done = steps.next_back().expect("the goal");
     assert_eq!((&done["goal"]["in_force"], &done["home"]), (&json!(true), &json!("us")));
     let at_home = |status: &NodeStatus| deciding_regions(status) == ["us"];
     await_keyspace(&cluster, 4, "default", "us commits alone", at_home).await;

@@ -49,7 +49,8 @@ async fn place_checks_risks_waits_for_the_move_and_warns_of_a_copy_on_a_stopped_
     assert!(output.contains("orders is on n1, n2, n3\norders now has "), "{output}");
     let place = "keyspace place orders --regions eu";
     refused(&cluster, place, "--accept-risk one-node-stops").await;
-    let output = run(&cluster, &format!("{place} --dry-run")).await;
+    refused(&cluster, &format!("{place} --dry-run"), "--accept-risk one-node-stops").await;
+    let output = run(&cluster, &format!("{place} --accept-risk one-node-stops --dry-run")).await;
     assert!(output.contains("orders would be on n1, n2,"), "{output}");
     assert_eq!(keyspace_status(&cluster, "orders").await.placement, None);
 
@@ -73,8 +74,11 @@ async fn place_checks_risks_waits_for_the_move_and_warns_of_a_copy_on_a_stopped_
     cluster.members[2].start(false);
     run_until(&cluster, &words("status"), "placed in eu (n1, n2); no continuous").await;
     let output = run(&cluster, &format!("{place} -o json")).await;
-    let steps = output.lines().map(|line| serde_json::from_str(line).expect("JSON"));
-    let done: Value = steps.collect::<Vec<_>>().pop().expect("a line");
+    let mut steps = output
+        .lines()
+        .map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+    assert_eq!(steps.next_back().expect("a line")["step"], "outcome");
+    let done = steps.next_back().expect("the placement");
     assert_eq!(done["members"], json!(["n1", "n2"]), "{done}");
     assert_eq!(done["placement"]["unerased"], json!([]), "{done}");
     cluster.members[2].stop();

@@ -216,14 +216,10 @@ impl Administrator {
         self.context.cluster.boot(node, false, None).map(|()| false)
     }
 
-    /// Fails if the cluster would reject the replacement. A dry run also exits with 0 if it shows unaccepted risks.
+    /// Fails if the cluster would reject the replacement.
     async fn assess_replacement(&self, node: NodeId) -> anyhow::Result<()> {
-        let arguments = self.with_options(split_arguments(&format!("member replace n{node} --dry-run -o json")));
-        let output = self.context.cluster.synod(&arguments, COMMAND_TIMEOUT).await?;
-        let report: serde_json::Value = serde_json::from_str(&output)?;
-        for obstacle in report["obstacles"].as_array().into_iter().flatten() {
-            anyhow::ensure!(obstacle["accepted"] == true, "{}", obstacle["reason"]);
-        }
+        let arguments = self.with_options(split_arguments(&format!("member replace n{node} --dry-run")));
+        self.context.cluster.synod(&arguments, COMMAND_TIMEOUT).await?;
         Ok(())
     }
 

@@ -31,7 +31,8 @@ async fn a_change_that_stops_a_placed_keyspace_needs_its_risk_accepted() {
         let refused = run_failing(cluster, &words(&line)).await;
         let advice = format!("(keyspace orders). To accept it: --accept-risk {risk}\n");
         assert!(refused.ends_with(&advice), "{refused}");
-        let shown = run_ok(cluster, &words(&format!("{line} --dry-run"))).await;
+        let shown = run_failing(cluster, &words(&format!("{line} --dry-run"))).await;
+        assert!(shown.ends_with(&advice), "{shown}");
         let risks =
             |text: &str| Vec::from_iter(text.lines().filter(|line| line.starts_with("RISK")).map(str::to_owned));
         assert_eq!(risks(&shown), risks(&refused));
@@ -46,8 +47,9 @@ async fn a_change_that_stops_a_placed_keyspace_needs_its_risk_accepted() {
         .lines()
         .filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let failed = steps.find(|step| step["step"] == "failed").expect("a failure");
-    let shown = run_ok(cluster, &words(&format!("{stuck} --dry-run"))).await;
-    let shown: Value = serde_json::from_str(&shown).expect("JSON");
+    let shown = run_failing(cluster, &words(&format!("{stuck} --dry-run"))).await;
+    let preview = serde_json::Deserializer::from_str(&shown).into_iter().next();
+    let shown: Value = preview.expect("a preview").expect("JSON");
     for result in [failed, shown] {
         let command = result["advice"][0]["command"].as_str().unwrap_or_default();
         assert!(command.contains("orders"), "{result}");

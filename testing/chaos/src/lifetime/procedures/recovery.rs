@@ -122,7 +122,9 @@ impl Lifetime {
     /// Runs a dry run, and then the recovery with the risks that it names.
     async fn recover(&mut self, dry_run: &CommandLine, survivors: &[u64]) -> DrillResult<RecoverResponse> {
         let arguments = dry_run.0.join(" ");
-        let assessment = self.require(&arguments).await?;
+        // A dry run fails for risks that are not accepted, like the recovery.
+        let accepting = format!("{arguments} --accept-risk lost-writes --accept-risk no-quorum");
+        let assessment = self.require(&accepting).await?;
         let response: RecoverResponse = assessment.parse().context("unexpected output of a dry run")?;
         self.stop_workload_before_loss(&response).await;
         let risks = String::from_iter(assessment.risks().iter().map(|risk| format!(" --accept-risk {risk}")));
