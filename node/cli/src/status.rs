@@ -1,13 +1,10 @@
 //! `synod status`: the state of the cluster and of each node.
 
-mod continuous_backup;
-mod failover;
+mod check;
 mod learners;
 mod node_row;
 mod placement;
-mod remedies;
 mod settings_differences;
-mod verdict;
 
 use std::process::ExitCode;
 use std::thread::ScopedJoinHandle;
@@ -15,9 +12,9 @@ use std::time::Duration;
 
 use clap::Args;
 use client::admin_http::{RequestError, keyspace_of};
+use client::findings::{Finding, Survey, Vantage};
 use client::survey::availability::Availability;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
-use client::survey::connections::describe_errors;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use client::survey::keyspaces::{self, KeyspaceSummary};
 use client::survey::verdict::{VerdictError, fetch, fetch_from};
@@ -33,7 +30,6 @@ use tabled::builder::Builder;
 use tabled::settings::Style;
 
 use crate::advice::Advice;
-use crate::configuration::region_names;
 use crate::node_names::NodeNames;
 use crate::output::{exit_code, is_json, print_json};
 use learners::PromotionHint;
@@ -48,8 +44,8 @@ use node_row::{MemberSummary, NodeRow};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The JSON output has the status of each given endpoint, and its verdict over all keyspaces. `members` lists every \
-member, `settings.differences` the settings in which they differ, and `advice` the commands that the text recommends. \
-If learners wait, `promotion.command` promotes them.
+member, `settings.differences` the settings in which they differ, `findings` the lines below the first, and `advice` \
+the commands that the text recommends. If learners wait, `promotion.command` promotes them.
 
 Examples:
   synod status
@@ -97,6 +93,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
             }
             node["members"] = json!(overview.members);
             node["settings"] = json!(overview.settings);
+            node["findings"] = json!(overview.findings);
             node["advice"] = json!(advice);
             node
         })));
@@ -113,7 +110,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         let outside = asked.iter().find(|(_, response)| placement::is_outside(response));
         let verdict = (overview.verdict).or_else(|error| fetch_from(outside.ok_or(error)?.0, timeout));
         let name = asked.first().and_then(|(endpoint, _)| keyspace_of(endpoint));
-        return exit_code("status", verdict::check(verdict, name));
+        return exit_code("status", check::check(verdict, name));
     }
     if answered { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -155,6 +152,8 @@ fn parse_statuses(asked: &[(&str, Result<String, RequestError>)]) -> Vec<(String
 struct Overview {
     /// The lines above the tables.
     summary: String,
+    /// The lines of `summary` after the first.
+    findings: Vec<Finding>,
     keyspaces: Vec<KeyspaceSummary>,
     members: Vec<MemberSummary>,
     names: NodeNames,
@@ -167,6 +166,7 @@ impl Overview {
     fn unknown(summary: String) -> Overview {
         Overview {
             summary,
+            findings: Vec::new(),
             keyspaces: Vec::new(),
             members: Vec::new(),
             names: NodeNames::default(),
@@ -206,31 +206,29 @@ fn overview(asked: &[(&str, Result<String, RequestError>)], timeout: Duration, r
                     Some(name) => verdict.only(name),
                     None => Some(verdict.clone()),
                 });
-            let now = Availability::new(&live, shown.clone());
+            let now = Availability::new(&live, shown);
             node_row::complete(rows, &live, &now);
             let members = node_row::list_members(rows, &live);
             let keyspaces = keyspaces::summarize_all(&live, verdict.as_ref().ok(), timeout);
             let promotion = PromotionHint::find(&live);
+            let survey = Survey {
+                live: &live,
+                now: &now,
+                verdict: verdict.as_ref(),
+                keyspaces: &keyspaces,
+                settings: settings.as_ref(),
+                vantage: Vantage::Command,
+            };
+            let mut findings = survey.findings();
+            let hints = promotion
+                .iter()
+                .map(ToString::to_string)
+                .chain(quorum_hint(&live, &now));
+            findings.extend(hints.map(|hint| Finding::note("Hints.", format!("hint: {hint}"))));
+            let headline = survey.headline(&findings).text;
             Overview {
-                summary: verdict::summary(&now, verdict.as_ref(), &keyspaces, &describe_errors(&live))
-                    + &verdict::describe_cut_off(live.newest().members(), &now.down, verdict.as_ref().ok())
-                    + &settings_differences::summary(settings.as_ref())
-                    + &address_warnings(&live)
-                    + &shown.map_or(String::new(), |shown| remedies::summary(&live, &now, &shown))
-                    + &placement::summary(&keyspaces)
-                    + &goals(&live, &keyspaces)
-                    + &blockers(&keyspaces)
-                    + &reads(&live, &keyspaces)
-                    + &failover::summary(&live, &keyspaces)
-                    + &continuous_backup::summary(&live, &keyspaces)
-                    + &client_port_warning(&live)
-                    + &drain_warnings(&live)
-                    + &region_warnings(&live)
-                    + &initial_goal_warning(&live)
-                    + &promotion
-                        .as_ref()
-                        .map_or(String::new(), |hint| format!("\nhint: {hint}"))
-                    + &quorum_hint(&live, &now),
+                summary: (findings.iter()).fold(headline, |text, finding| text + "\n" + &finding.text),
+                findings,
                 keyspaces,
                 names: NodeNames::of(live.most_current()),
                 members,
@@ -243,62 +241,14 @@ fn overview(asked: &[(&str, Result<String, RequestError>)], timeout: Duration, r
     }
 }
 
-/// Returns an extra line for each node that runs at another address than its recorded one.
-fn address_warnings(live: &ClusterStatus) -> String {
-    let lines = live.nodes.iter().filter_map(|(_, status)| {
-        let (name, error) = (&status.name, status.address_error.as_ref()?);
-        Some(format!("\nWARNING from {name}: {error}"))
-    });
-    lines.collect()
-}
-
-/// Returns an extra line if clients can bypass admin access.
-fn client_port_warning(live: &ClusterStatus) -> String {
-    let open = live.nodes.iter().filter(|(_, status)| status.client_port_unprotected);
-    let names: Vec<&str> = open.map(|(_, status)| status.name.as_str()).collect();
-    if names.is_empty() {
-        return String::new();
-    }
-    format!(
-        "\nwarning: any client of {} can change membership and leadership; set admin.client_port_operations = false",
-        names.join(", ")
-    )
-}
-
-/// Returns an extra line for each node whose stop command cannot request a permit.
-fn drain_warnings(live: &ClusterStatus) -> String {
-    let lines = live.nodes.iter().filter_map(|(_, status)| {
-        let (name, reason) = (&status.name, status.drain_access_error.as_ref()?);
-        Some(format!(
-            "\nwarning: {name} would stop without a maintenance permit, because `synod drain` is denied: {reason}"
-        ))
-    });
-    lines.collect()
-}
-
-/// Returns an extra line for each region whose name differs only in case from another.
-fn region_warnings(live: &ClusterStatus) -> String {
-    let warnings = region_names::warnings(live.newest().members().iter().map(|member| member.region.as_str()));
-    String::from_iter(warnings.iter().map(|warning| format!("\nwarning: {warning}")))
-}
-
-/// Returns an extra line while the members do not allow the setting `initial_goal`.
-fn initial_goal_warning(live: &ClusterStatus) -> String {
-    let reason = live.leader().and_then(|leader| leader.initial_goal_error.as_ref());
-    reason.map_or(String::new(), |reason| {
-        format!("\nwarning: the setting initial_goal is not applied yet: {reason}")
-    })
-}
-
-/// Returns an extra line if another quorum system would commit as fast and survive more. It is left out during
+/// Returns a hint if another quorum system would commit as fast and survive more. It is left out during
 /// failures and changes, which matter more, and under a survival goal, which applying a system would end.
-fn quorum_hint(live: &ClusterStatus, now: &Availability) -> String {
+fn quorum_hint(live: &ClusterStatus, now: &Availability) -> Option<String> {
     let is_settled = |leader: &&NodeStatus| leader.configurations.len() == 1 && now.unavailable().is_empty();
     let leader = live.leader().filter(is_settled).filter(|leader| leader.goal.is_none());
     let better = leader.and_then(|leader| describe_improvement(live.newest(), &leader.region, &live.round_trips()));
     let keyspace = keyspace_of(&live.nodes[0].0).map_or(String::new(), |name| format!(" --keyspace {name}"));
-    let better = better.map(|text| text.replacen(" --dry-run", &format!("{keyspace} --dry-run"), 1));
-    better.map_or(String::new(), |text| format!("\nhint: {text}"))
+    better.map(|text| text.replacen(" --dry-run", &format!("{keyspace} --dry-run"), 1))
 }
 
 fn describe_improvement(present: &Configuration, home: &str, round_trips: &RoundTrips) -> Option<String> {
@@ -309,32 +259,6 @@ fn describe_improvement(present: &Configuration, home: &str, round_trips: &Round
         better.example.join(" and "),
         better.configuration.spec()
     ))
-}
-
-/// Returns one extra line for each keyspace with a survival goal.
-fn goals(live: &ClusterStatus, keyspaces: &[KeyspaceSummary]) -> String {
-    if keyspaces.is_empty() {
-        let text = live.most_current().describe_goal();
-        return text.map_or(String::new(), |text| format!("\ngoal: {text}"));
-    }
-    let line = |line: &KeyspaceSummary| Some(format!("\ngoal of {}: {}", line.name, line.goal.as_ref()?));
-    keyspaces.iter().filter_map(line).collect()
-}
-
-/// Returns one extra line for each keyspace whose leader cannot finish a change.
-fn blockers(keyspaces: &[KeyspaceSummary]) -> String {
-    let line = |line: &KeyspaceSummary| Some(format!("\npending in {}: {}", line.name, line.blocker.as_ref()?));
-    keyspaces.iter().filter_map(line).collect()
-}
-
-/// Returns one extra line for each keyspace with local reads.
-fn reads(live: &ClusterStatus, keyspaces: &[KeyspaceSummary]) -> String {
-    if keyspaces.is_empty() {
-        let text = live.leader().unwrap_or(&live.nodes[0].1).reads_everywhere();
-        return text.map_or(String::new(), |text| format!("\nreads: {text}"));
-    }
-    let line = |line: &KeyspaceSummary| Some(format!("\nreads of {}: {}", line.name, line.reads.as_ref()?));
-    keyspaces.iter().filter_map(line).collect()
 }
 
 fn keyspace_table(keyspaces: Vec<KeyspaceSummary>, names: &NodeNames) -> Table {

@@ -134,6 +134,19 @@ impl CallServer {
                 Some(report) => CallResponse::Settings(report),
                 None => CallResponse::Later("that node has no report on its settings".to_owned()),
             },
+            CallRequest::SlowWrites => match &self.default.slow_writes {
+                Some(survey) => CallResponse::SlowWrites(survey.own_recent_writes()),
+                None => CallResponse::Later("that node has no report on its writes".to_owned()),
+            },
+            CallRequest::Overview => {
+                let default = self.default.clone();
+                respond_blocking(move || CallResponse::Overview(Box::new(default.node_overview()))).await
+            }
+            CallRequest::KeyspaceOverviews(names) => {
+                let (default, admin) = (self.default.clone(), self.keyspaces.clone());
+                respond_blocking(move || CallResponse::KeyspaceOverviews(default.keyspaces_overview(&admin, &names)))
+                    .await
+            }
             CallRequest::TestAddress => test_caller_address(logs, node).await,
             CallRequest::Purges(query) => {
                 let is_trusted = !logs.default.status().is_quarantined();
@@ -141,6 +154,10 @@ impl CallServer {
                 CallResponse::Purges(query.answer(logs.cluster_id, &keyspaces))
             }
             CallRequest::States(ids) => CallResponse::States(collect_reports(&self.default, &ids)),
+            CallRequest::WriteTimings(query) => match logs.slow_writes.report(node, &query) {
+                Some(report) => CallResponse::WriteTimings(report),
+                None => CallResponse::Later("that node shares no such log with the caller".to_owned()),
+            },
             CallRequest::ArchiveRelay(request) => {
                 CallResponse::ArchiveRelay(self.serving_check.archivers.serve_relay(node, request).await)
             }
@@ -181,6 +198,12 @@ impl CallServer {
         let checked = token_check::check_forwarded(&self.default, &event.actor, token, role).await;
         checked.inspect_err(|error| event.detail("via", &via.name).reason(error).record(Outcome::Denied))
     }
+}
+
+/// Builds a response that is slow, or reads files.
+async fn respond_blocking(respond: impl FnOnce() -> CallResponse + Send + 'static) -> CallResponse {
+    let response = tokio::task::spawn_blocking(respond).await;
+    response.unwrap_or_else(|error| CallResponse::Later(error.to_string()))
 }
 
 /// Tells an initial member with an empty disk whether it has run before. The answer is also yes if the member was

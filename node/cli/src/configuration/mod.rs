@@ -4,7 +4,6 @@ pub(crate) mod describe;
 pub(crate) mod grid;
 pub(crate) mod read_modes;
 pub(crate) mod region_names;
-pub(crate) mod survival;
 pub(crate) mod target;
 #[cfg(test)]
 pub(crate) mod testing;

@@ -1,27 +1,8 @@
 //! Warns of region names that differ only in case or white space. Quorum systems treat them as separate regions, and so
 //! overstate what the cluster survives.
 
-use base::text::trimmed;
+pub(crate) use client::survey::region::name_warnings as warnings;
 use quorum::Configuration;
-
-/// Returns a warning for each name that resembles an earlier one.
-pub(crate) fn warnings<'a>(regions: impl IntoIterator<Item = &'a str>) -> Vec<String> {
-    let (mut seen, mut warnings) = (Vec::<&str>::new(), Vec::new());
-    for region in regions {
-        if seen.contains(&region) {
-            continue;
-        }
-        let is_alike = |other: &&&str| trimmed(other).to_lowercase() == trimmed(region).to_lowercase();
-        if let Some(other) = seen.iter().find(is_alike) {
-            warnings.push(format!(
-                "the regions \"{other}\" and \"{region}\" count as different regions: if they are the same, spell \
-                 them identically"
-            ));
-        }
-        seen.push(region);
-    }
-    warnings
-}
 
 /// Returns the regions of all members, including learners.
 pub(crate) fn of(configuration: &Configuration) -> impl Iterator<Item = &str> {

@@ -88,16 +88,7 @@ pub(crate) fn with_system(now: &Configuration, members: Vec<Member>, text: &str)
 
 /// Replaces the quorum system of `configuration` with the one in `text`, and keeps its epoch.
 pub(crate) fn replace_system(configuration: &Configuration, text: &str) -> Result<Configuration> {
-    let system = if grid::is_bare(text) {
-        grid::choose(configuration)?
-    } else {
-        SystemSpec::read(text, configuration.members())?
-    };
-    let proposal = Proposal {
-        system,
-        ..configuration.proposal().clone()
-    };
-    Ok(Configuration::new(proposal)?)
+    Ok(client::systems::replace_system(configuration, text)?)
 }
 
 /// Returns the quorum system of a parsed file, if it is given as text.

@@ -1,8 +1,7 @@
-//! What `synod status` shows of placed keyspaces.
+//! The endpoints that `synod status` asks about a placed keyspace.
 
 use client::admin_http::RequestError;
 use client::survey::cluster_status::Endpoints;
-use client::survey::keyspaces::KeyspaceSummary;
 
 /// An endpoint, with its unparsed status or the error.
 type Response<'e> = (&'e str, Result<String, RequestError>);
@@ -23,10 +22,4 @@ pub(super) fn with_replicas(given: &Endpoints, responses: &[Response<'_>]) -> Op
 /// Returns whether the response comes from a node outside the regions of the keyspace.
 pub(super) fn is_outside(response: &Result<String, RequestError>) -> bool {
     response.as_ref().is_err_and(RequestError::is_placed_elsewhere)
-}
-
-/// Returns one extra line for each keyspace with a placement.
-pub(super) fn summary(keyspaces: &[KeyspaceSummary]) -> String {
-    let line = |line: &KeyspaceSummary| Some(format!("\n{}: {}", line.name, line.placement.as_ref()?));
-    keyspaces.iter().filter_map(line).collect()
 }

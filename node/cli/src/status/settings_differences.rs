@@ -1,4 +1,4 @@
-//! The lines about settings in which the members differ.
+//! Fetches the settings in which the members differ.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -15,10 +15,4 @@ pub(super) fn fetch(live: &ClusterStatus, timeout: Duration) -> Option<SettingsC
         let text = get(split_keyspace(endpoint).0, PATH, timeout).ok()?;
         serde_json::from_str(&text).ok()
     })
-}
-
-/// Returns an extra line for each difference.
-pub(super) fn summary(comparison: Option<&SettingsComparison>) -> String {
-    let differences = comparison.iter().flat_map(|comparison| &comparison.differences);
-    String::from_iter(differences.map(|difference| format!("\nSETTINGS DIFFER: {}", difference.summary)))
 }

@@ -78,10 +78,11 @@ impl Availability {
             member.incarnation.0 > 1 && reports.all(|report| report.voter && report.started == Some(false))
         };
         let missing = live.missing_members();
+        let is_silent = |member: &Member| missing.contains(&member) && !live.without_status.contains(&member.node);
         Availability {
             running: running_nodes(live),
             rejected: down.iter().filter_map(rejection).collect(),
-            unresponsive: select(&|member| missing.contains(&member) && absence(member).is_none()),
+            unresponsive: select(&|member| is_silent(member) && absence(member).is_none()),
             unstarted: select(&|member| down.contains(&member.node) && is_unstarted(member)),
             in_maintenance: select(&|member| view.is_in_maintenance(member.node)),
             migration: statuses().find_map(|status| status.take_over.clone()),
@@ -91,6 +92,11 @@ impl Availability {
             members,
             down,
         }
+    }
+
+    /// Returns the verdict, whose first keyspace is the log.
+    pub fn verdict(&self) -> &Verdict {
+        &self.verdict
     }
 
     /// Returns the verdict on the log.
@@ -290,7 +296,8 @@ impl Availability {
 }
 
 /// Describes how many nodes and regions may fail, for the summary line.
-fn describe_slack(tolerance: Option<Tolerance>) -> String {
+#[must_use]
+pub fn describe_slack(tolerance: Option<Tolerance>) -> String {
     match tolerance.map(|it| (it.nodes, it.regions)) {
         None => "too many quorums to compute the survivable losses".to_owned(),
         Some((0, _)) => "no further node may be lost".to_owned(),

@@ -91,6 +91,8 @@ pub struct ClusterStatus {
     pub failures: Vec<String>,
     /// The endpoints whose nodes are outside the keyspace's regions, and so have no status of it.
     pub outside: Vec<String>,
+    /// The members that have responded, but have declined to send their status.
+    pub without_status: Vec<NodeId>,
     newest: Configuration,
     newest_from: u64,
 }
@@ -285,6 +287,7 @@ impl ClusterStatus {
             nodes,
             failures,
             outside: Vec::new(),
+            without_status: Vec::new(),
             newest,
             newest_from,
         })

@@ -16,7 +16,7 @@ fn running(live: &ClusterStatus) -> impl Iterator<Item = &NodeStatus> {
 }
 
 /// Returns the members that have responded to this command, whether or not their peers reach them.
-pub(super) fn running_nodes(live: &ClusterStatus) -> BTreeSet<NodeId> {
+pub(crate) fn running_nodes(live: &ClusterStatus) -> BTreeSet<NodeId> {
     running(live).map(|status| status.node).collect()
 }
 
@@ -32,27 +32,30 @@ pub fn correct_verdict(live: &ClusterStatus, verdict: &mut Verdict) {
     }
 }
 
-/// Returns a sentence for each member and cause for which nodes cannot connect to it.
+/// Returns a sentence for each cause for which nodes cannot connect to members.
 #[must_use]
 pub fn describe_errors(live: &ClusterStatus) -> Vec<String> {
-    let mut callers: BTreeMap<_, BTreeSet<String>> = BTreeMap::new();
+    let mut causes: BTreeMap<_, BTreeMap<_, BTreeSet<String>>> = BTreeMap::new();
     for status in running(live) {
         for member in &status.members {
             if let Some(error) = &member.connection_error {
-                let target = (member.node, &member.name, error);
-                callers.entry(target).or_default().insert(status.name.clone());
+                let targets = causes.entry((&error.message, error.remedy())).or_default();
+                let target = (member.node, format!("{} at {}", member.name, error.address));
+                targets.entry(target).or_default().insert(status.name.clone());
             }
         }
     }
-    let sentences = callers.into_iter().map(|((_, name, error), callers)| {
-        let remedy = error.remedy().map(|remedy| format!(". {remedy}"));
-        format!(
-            "{} cannot connect to {name} at {}: {}{}",
-            abbreviate(&Vec::from_iter(callers)),
-            error.address,
-            error.message,
-            remedy.unwrap_or_default()
-        )
+
+    let sentences = causes.into_iter().map(|((message, remedy), targets)| {
+        let mut by_callers: BTreeMap<_, Vec<String>> = BTreeMap::new();
+        for ((_, target), callers) in targets {
+            by_callers.entry(Vec::from_iter(callers)).or_default().push(target);
+        }
+        let clauses = by_callers.iter();
+        let clauses = clauses
+            .map(|(callers, targets)| format!("{} cannot connect to {}", abbreviate(callers), targets.join(" or ")));
+        let remedy = remedy.map(|remedy| format!(". {remedy}")).unwrap_or_default();
+        format!("{}: {message}{remedy}", Vec::from_iter(clauses).join("; "))
     });
     sentences.collect()
 }

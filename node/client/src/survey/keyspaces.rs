@@ -48,6 +48,10 @@ pub struct KeyspaceSummary {
     pub placement: Option<String>,
     /// What keeps the leader from reaching the keyspace's members, placement or goal.
     pub blocker: Option<String>,
+    /// The status of the leader, or else of another replica; `None` if no replica has sent one.
+    pub status: Option<NodeStatus>,
+    /// The keyspace's entry in the newest list of keyspaces.
+    pub listing: KeyspaceStatus,
 }
 
 /// The health of a keyspace, ordered from best to worst.
@@ -69,17 +73,51 @@ struct KeyspaceReport<'l> {
     status: KeyspaceStatus,
 }
 
-/// Returns a summary of each keyspace. The result is empty if only `default` exists, or if the endpoints name a single
-/// keyspace.
+/// A node's list of keyspaces, with the node's endpoint and its status of `default`.
+pub type NodeListing<'l> = (&'l str, &'l NodeStatus, Vec<KeyspaceStatus>);
+
+/// Returns the status of the keyspace with the given name at the node with the given endpoint.
+pub type StatusSource<'s> = &'s dyn Fn(&str, &str) -> Option<(NodeStatus, RequestSummary)>;
+
+/// Queries the nodes, and returns a summary of each keyspace. The result is empty if only `default` exists, or if the
+/// endpoints name a single keyspace.
 pub fn summarize_all(live: &ClusterStatus, verdict: Option<&Verdict>, timeout: Duration) -> Vec<KeyspaceSummary> {
+    let fetch = &|name: &str, endpoint: &str| {
+        let endpoint = match name {
+            DEFAULT => endpoint.to_owned(),
+            _ => format!("{endpoint}/keyspaces/{name}"),
+        };
+        let text = get(&endpoint, "/v1/status", timeout).ok()?;
+        Some((serde_json::from_str(&text).ok()?, serde_json::from_str(&text).ok()?))
+    };
+    let mut summaries = Vec::new();
+    for some in group_by_keyspace(fetch_lists(live, timeout)).chunks(MAX_CONCURRENT_QUERIES) {
+        std::thread::scope(|scope| {
+            let threads = some.iter();
+            let threads = threads.map(|(name, reports)| scope.spawn(move || summarize(name, reports, verdict, fetch)));
+            let threads: Vec<_> = threads.collect();
+            summaries.extend(threads.into_iter().filter_map(|thread| thread.join().ok()));
+        });
+    }
+    summaries
+}
+
+/// Like [`summarize_all`], for a caller that has the responses of the nodes already.
+pub fn summarize_known(
+    lists: Vec<NodeListing<'_>>,
+    verdict: Option<&Verdict>,
+    statuses: StatusSource<'_>,
+) -> Vec<KeyspaceSummary> {
+    let keyspaces = group_by_keyspace(lists).into_iter();
+    Vec::from_iter(keyspaces.map(|(name, reports)| summarize(&name, &reports, verdict, statuses)))
+}
+
+/// Returns the reports about each keyspace that is not deleted, `default` first, or nothing if there is only `default`.
+fn group_by_keyspace(lists: Vec<NodeListing<'_>>) -> Vec<(String, Vec<KeyspaceReport<'_>>)> {
     let mut reports: BTreeMap<String, Vec<KeyspaceReport<'_>>> = BTreeMap::new();
-    for (endpoint, node, list) in fetch_lists(live, timeout) {
-        for shown in list {
-            let report = KeyspaceReport {
-                endpoint,
-                node,
-                status: shown,
-            };
+    for (endpoint, node, list) in lists {
+        for status in list {
+            let report = KeyspaceReport { endpoint, node, status };
             reports.entry(report.status.name.clone()).or_default().push(report);
         }
     }
@@ -87,24 +125,13 @@ pub fn summarize_all(live: &ClusterStatus, verdict: Option<&Verdict>, timeout: D
     if reports.keys().all(|name| name == DEFAULT) {
         return Vec::new();
     }
-    // `default` is listed first.
-    let mut reports: Vec<_> = reports.into_iter().collect();
+    let mut reports = Vec::from_iter(reports);
     reports.sort_by_key(|(name, _)| name != DEFAULT);
-    let mut summarize_all = Vec::new();
-    for some in reports.chunks(MAX_CONCURRENT_QUERIES) {
-        std::thread::scope(|scope| {
-            let threads = some.iter();
-            let threads =
-                threads.map(|(name, reports)| scope.spawn(move || summarize(name, reports, verdict, timeout)));
-            let threads: Vec<_> = threads.collect();
-            summarize_all.extend(threads.into_iter().filter_map(|thread| thread.join().ok()));
-        });
-    }
-    summarize_all
+    reports
 }
 
 /// Fetches the list of keyspaces from every node, skipping nodes that return none.
-fn fetch_lists(live: &ClusterStatus, timeout: Duration) -> Vec<(&str, &NodeStatus, Vec<KeyspaceStatus>)> {
+fn fetch_lists(live: &ClusterStatus, timeout: Duration) -> Vec<NodeListing<'_>> {
     std::thread::scope(|scope| {
         let whole = live
             .nodes
@@ -127,11 +154,11 @@ fn summarize(
     name: &str,
     reports: &[KeyspaceReport<'_>],
     verdict: Option<&Verdict>,
-    timeout: Duration,
+    statuses: StatusSource<'_>,
 ) -> KeyspaceSummary {
     let inside: Vec<_> = reports.iter().filter(|report| !report.status.remote).collect();
     let judged = verdict.and_then(|verdict| verdict.keyspace(name));
-    let line = summarize_replicas(name, &inside, verdict.and_then(|verdict| verdict.only(name)), timeout);
+    let line = summarize_replicas(name, &inside, verdict.and_then(|verdict| verdict.only(name)), statuses);
     let line = line.unwrap_or_else(|| {
         let line = summary_from_listings(name, reports);
         match judged {
@@ -147,6 +174,7 @@ fn summarize(
     let names_blocker = placement.is_some() && newest.is_some_and(|report| report.status.blocked);
     KeyspaceSummary {
         placement,
+        listing: newest.map(|report| report.status.clone()).unwrap_or_default(),
         blocker: line.blocker.filter(|_| !names_blocker),
         ..line
     }
@@ -224,23 +252,14 @@ fn summarize_replicas(
     name: &str,
     reports: &[&KeyspaceReport<'_>],
     verdict: Option<Verdict>,
-    timeout: Duration,
+    statuses: StatusSource<'_>,
 ) -> Option<KeyspaceSummary> {
     let mut serving: Vec<_> = reports
         .iter()
         .filter(|report| report.status.unserved.is_none())
         .collect();
     serving.sort_by_key(|report| report.status.leader != Some(report.node.node));
-    let told = serving.iter().find_map(|report| {
-        let endpoint = match name {
-            DEFAULT => report.endpoint.to_owned(),
-            _ => format!("{}/keyspaces/{name}", report.endpoint),
-        };
-        let text = get(&endpoint, "/v1/status", timeout).ok()?;
-        let status = serde_json::from_str::<NodeStatus>(&text).ok()?;
-        Some((status, serde_json::from_str::<RequestSummary>(&text).ok()?))
-    });
-    let (status, recent) = told?;
+    let (status, recent) = serving.iter().find_map(|report| statuses(name, report.endpoint))?;
     let closed = reports.iter().filter(|report| report.status.unserved.is_some());
     let closed: Vec<&NodeStatus> = closed.map(|report| report.node).collect();
     let mut line = summary_from_status(name, status, &recent, &closed, verdict);
@@ -268,6 +287,7 @@ fn summary_from_status(
         reads: status.reads_everywhere(),
         goal: status.describe_goal(),
         backup: status.backup.clone(),
+        status: Some(status.clone()),
         blocker: status.blocker.as_ref().map(|blocker| blocker.describe(name)),
         ..KeyspaceSummary::unavailable(name, &status.home, String::new())
     };

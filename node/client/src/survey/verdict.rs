@@ -23,6 +23,9 @@ pub enum VerdictError {
     /// No node was available to ask.
     #[error("no member of a cluster responds")]
     NoMember,
+    /// The node that serves the console has no verdict.
+    #[error("this node is starting, catching up or removed")]
+    NotCurrent,
     /// The request has failed.
     #[error(transparent)]
     Request(#[from] RequestError),
@@ -86,7 +89,7 @@ pub fn describe_writes(keyspace: &KeyspaceVerdict, migration: Option<&MigrationS
     }
 }
 
-pub(super) fn absent(keyspace: &KeyspaceVerdict) -> impl Iterator<Item = &AbsentMember> {
+pub(crate) fn absent(keyspace: &KeyspaceVerdict) -> impl Iterator<Item = &AbsentMember> {
     keyspace.absent.iter().flatten()
 }
 
@@ -103,7 +106,8 @@ pub fn describe_abstentions(keyspace: &KeyspaceVerdict) -> Vec<String> {
 }
 
 /// Lists the first few names, and counts the others.
-pub(super) fn abbreviate(names: &[String]) -> String {
+#[must_use]
+pub fn abbreviate(names: &[String]) -> String {
     match names.split_at_checked(MAX_NAMES) {
         Some((first, others)) if !others.is_empty() => format!("{} and {} more", first.join(", "), others.len()),
         _ => names.join(", "),

@@ -11,6 +11,7 @@ mod archiver_client;
 mod client;
 mod fan_out;
 mod messages;
+pub(crate) mod overviews;
 pub(crate) mod recovery_messages;
 pub(crate) mod reports;
 #[cfg(test)]
@@ -26,10 +27,12 @@ use control::node_access::{CallKind, TokenReport};
 use control::replicas::PurgeQuery;
 use control::serving::ServingReport;
 use control::verdict::{ReplicaReport, TlsReport, ZoneReport};
+use engine::slow_writes::{TimingQuery, TimingReport};
 use quorum::{Member, NodeId};
 use serde::{Deserialize, Serialize};
 use status::KeyspaceStatus;
 use status::settings_comparison::SettingsReport;
+use status::slow_writes::SlowWrite;
 
 use announcements::LockReport;
 pub(crate) use client::{CallClient, CallError};
@@ -38,6 +41,7 @@ pub(crate) use messages::{
     AddressTest, ForwardedChange, ForwardedToken, ForwardedTransfer, JoinGrant, KeyspaceVoters, ServingQuery,
     TokenQuery, VoteQuery,
 };
+use overviews::{KeyspacesOverview, NodeOverview};
 use recovery_messages::{RecoveryCall, RecoveryReply};
 
 /// The timeout of a call that needs no shorter one. It exceeds the longest time that any node spends on a request.
@@ -191,6 +195,18 @@ define_calls! {
     Settings -> Settings(report: SettingsReport),
         kind: Status, timeout: Duration::from_millis(1500);
 
+    /// Asks for the explanations of the responder's recent slow writes.
+    SlowWrites -> SlowWrites(writes: Vec<SlowWrite>),
+        kind: Status, timeout: Duration::from_secs(3);
+
+    /// Asks for the responder's status of `default`. Sent by a node whose console is open.
+    Overview -> Overview(overview: Box<NodeOverview>),
+        kind: Status, timeout: Duration::from_millis(1500);
+
+    /// Asks for the responder's state of these keyspaces. Sent by a node whose console is open.
+    KeyspaceOverviews(names: Vec<String>) -> KeyspaceOverviews(overview: KeyspacesOverview),
+        kind: Status, timeout: Duration::from_millis(1500);
+
     /// Asks whether the caller responds at its recorded peer address. Sent by a member that cannot confirm that itself.
     TestAddress -> AddressTested(test: AddressTest),
         kind: Status, timeout: MAX_TIMEOUT;
@@ -206,6 +222,10 @@ define_calls! {
     /// Asks for the checksums of the logs with these IDs. Sent repeatedly by their other replicas.
     States(logs: BTreeSet<u64>) -> States(reports: BTreeMap<u64, StateReport>),
         kind: Status, timeout: Duration::from_secs(4);
+
+    /// Asks when the responder has seen the messages of some writes. It tells only a member of their log.
+    WriteTimings(query: TimingQuery) -> WriteTimings(report: TimingReport),
+        kind: Status, timeout: Duration::from_secs(5);
 
     /// Asks about a log's unarchived entries. The responder sends them only to a member of that log inside its
     /// placement.
@@ -271,6 +291,12 @@ pub(crate) enum CallResponse {
     TlsReported,
     /// The effect of the responder's settings.
     Settings(SettingsReport),
+    /// The responder's recent slow writes.
+    SlowWrites(Vec<SlowWrite>),
+    /// The responder's status of `default`.
+    Overview(Box<NodeOverview>),
+    /// The responder's state of the requested keyspaces.
+    KeyspaceOverviews(KeyspacesOverview),
     /// The result of a call to the caller's recorded peer address.
     AddressTested(AddressTest),
     /// The numbers of those requested keyspaces that the responder knows to be purged.
@@ -279,6 +305,8 @@ pub(crate) enum CallResponse {
     Token(Option<TokenReport>),
     /// The checksums of those requested logs of which the responder has a replica.
     States(BTreeMap<u64, StateReport>),
+    /// The responder's part in the requested writes.
+    WriteTimings(TimingReport),
     /// The response of a log's archiver.
     ArchiveRelay(RelayResponse),
     /// The result of a step of a recovery.

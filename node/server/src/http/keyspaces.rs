@@ -18,13 +18,10 @@ use status::KeyspaceStatus;
 use tracing::info;
 
 use super::audit::AuditEntry;
-use crate::admin::keyspaces::{KeyspaceAdmin, KeyspaceError, KeyspaceRouteSources};
-use crate::directory::AdminState;
+use crate::admin::keyspaces::{KeyspaceAdmin, KeyspaceError};
 
-pub(super) fn router(admin_state: Arc<AdminState>, catalogue: KeyspaceRouteSources) -> Router {
-    Router::new()
-        .route(PATH, get(list).post(change))
-        .with_state(KeyspaceAdmin::new(admin_state, catalogue))
+pub(super) fn router(admin: Arc<KeyspaceAdmin>) -> Router {
+    Router::new().route(PATH, get(list).post(change)).with_state(admin)
 }
 
 /// Describes a request for the audit log, and returns whether it is a dry run. A backup URL may contain credentials, so

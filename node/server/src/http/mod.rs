@@ -8,6 +8,7 @@
 //! * `/v1/verdict`: whether every keyspace works, and which failures all of them survive.
 //! * `/v1/settings/differences`: the settings in which the members differ.
 //! * `/v1/links`: the links between all members.
+//! * `/v1/slow-writes`: the recent slow writes of all members, by cause ([`slow_writes`]).
 //! * `/console/`: the console and its API (`console`).
 //! * `POST /v1/bootstrap`: creates the cluster ([`bootstrap`]).
 //! * `POST /v1/reconfigure`: changes the configuration ([`reconfigure`]).
@@ -49,6 +50,7 @@ pub(crate) mod leadership;
 pub(crate) mod listeners;
 mod log_level;
 pub(crate) mod maintenance;
+mod overview;
 mod reconfigure;
 pub(crate) mod recovery;
 #[cfg(test)]
@@ -56,6 +58,7 @@ mod reference_tests;
 pub(crate) mod revocations;
 mod rollback;
 pub mod routes;
+mod slow_writes;
 mod token_guard;
 mod tokens;
 mod usage;
@@ -83,6 +86,7 @@ use status::{NodeStatus, RequestSummary, settings_comparison};
 use tokio::sync::watch;
 use tonic::codegen::Service as _;
 
+use crate::admin::keyspaces::KeyspaceAdmin;
 use crate::directory::AdminState;
 
 /// Serves the admin port until `stop` becomes true. `more` has additional node-wide routes.
@@ -94,7 +98,11 @@ pub async fn serve(
     stop: watch::Receiver<bool>,
 ) {
     let directory = keyspaces.directory.clone();
-    let own = router(admin_state.clone()).merge(keyspaces::router(admin_state.clone(), keyspaces));
+    let keyspaces = KeyspaceAdmin::new(admin_state.clone(), keyspaces);
+    let console = console::router(&admin_state, keyspaces.clone()).with_state(admin_state.clone());
+    let own = router(admin_state.clone())
+        .merge(console)
+        .merge(keyspaces::router(keyspaces));
     let router = dispatch::router(own.merge(more), admin_state.clone(), directory, port.resolver.clone());
     let (clients, stopping) = (admin_state.listen.clients, stop.clone());
     let serve = move |guest: AcceptedConnection| {
@@ -151,8 +159,8 @@ fn router(admin_state: Arc<AdminState>) -> Router {
         .route("/v1/drain", post(drain::drain))
         .route(admin_api::log_level::PATH, get(log_level::show).post(log_level::change))
         .route(settings_comparison::PATH, get(settings_differences))
+        .merge(slow_writes::router())
         .merge(tokens::router())
-        .merge(console::router())
         .with_state(admin_state.clone());
     log_routes(admin_state.clone())
         .merge(of_the_node)
@@ -201,27 +209,7 @@ struct StatusResponse<'a> {
 
 async fn status(State(admin_state): State<Arc<AdminState>>) -> Response {
     run_blocking(move || {
-        let mut node = admin_state.requests.status();
-        if let Some(others) = admin_state.others.as_ref().filter(|_| node.may_stop.is_some()) {
-            Arc::make_mut(&mut node).needed_by = Some(crate::admin::removal::needed_by(&node, &others.directory));
-        }
-        if node.client_port_unprotected && admin_state.state.auth().enabled {
-            Arc::make_mut(&mut node).client_port_unprotected = false;
-        }
-        if admin_state.others.is_some()
-            && let Err(error) = drain_access::check(&admin_state)
-        {
-            Arc::make_mut(&mut node).drain_access_error = Some(error.to_string());
-        }
-        if let Some(warning) = (admin_state.others.as_ref()).and_then(|others| others.address_warning.current(&node)) {
-            Arc::make_mut(&mut node).address_error = Some(warning);
-        }
-        if node.role == status::Role::Leader
-            && node.home.is_empty()
-            && let Some(error) = (admin_state.others.as_ref()).and_then(|it| it.initial_goal_error.lock().clone())
-        {
-            Arc::make_mut(&mut node).initial_goal_error = Some(error);
-        }
+        let node = admin_state.reported_status();
         let access = admin_state.state.access().unwrap_or_default();
         let barred = access.revoked_nodes.iter();
         Json(StatusResponse {
@@ -415,6 +403,7 @@ mod tests {
             etcd_version: settings::EtcdVersion::DEFAULT,
             admin_token_file: None,
             caller: None,
+            slow_writes: None,
             commits: CommitTracker::default(),
             backup: get(async || "keys"),
             drill: DrillRecord::default(),

@@ -18,10 +18,9 @@ use super::StatusResponse;
 const REFERENCE: &str = include_str!("../../../../docs/reference/http-api.md");
 
 /// String literals that start with a slash but are only parts of routes, or paths of Kubernetes.
-const NOT_ROUTES: [&str; 5] = [
+const NOT_ROUTES: [&str; 4] = [
     "/v3",
     "/keyspaces/",
-    "/console{call}",
     "/api/v1/nodes/{name}",
     "/var/run/secrets/kubernetes.io/serviceaccount",
 ];

@@ -41,13 +41,18 @@ impl KeyspaceAdmin {
 
     /// Returns the statuses of those of these keyspaces that this node serves.
     pub(crate) fn served_statuses(&self, names: &[String]) -> Vec<KeyspaceStatus> {
+        let statuses = self.local_statuses(names).into_iter();
+        statuses.filter(|status| status.unserved.is_none()).collect()
+    }
+
+    /// Returns what this node itself knows of the keyspaces with these names.
+    pub(crate) fn local_statuses(&self, names: &[String]) -> Vec<KeyspaceStatus> {
         let (known, cluster) = (
             self.cached_catalogue().unwrap_or_default(),
             self.default.requests.status().active_configurations().pop(),
         );
         let rows = names.iter().filter_map(|name| known.catalogue.get(name));
-        let statuses = rows.map(|row| self.show(row, cluster.as_ref()));
-        statuses.filter(|status| status.unserved.is_none()).collect()
+        rows.map(|row| self.show(row, cluster.as_ref())).collect()
     }
 
     /// Returns the status of a keyspace. `cluster` is the configuration of `default`.

@@ -4,11 +4,13 @@
 use std::sync::Arc;
 use std::thread;
 
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
 use base::worker::lower_thread_priority;
 use tokio::sync::{Semaphore, oneshot};
 
 /// The maximum number of queued computations, including the running one. Further ones are rejected.
-const MAX_QUEUED: usize = 8;
+pub(super) const MAX_QUEUED: usize = 8;
 
 /// The queue of computations.
 pub(super) struct ComputeQueue {
@@ -23,6 +25,22 @@ pub(super) enum ComputeError {
     Full,
     /// The computation failed; the log has the reason.
     Failed,
+}
+
+impl IntoResponse for ComputeError {
+    fn into_response(self) -> Response {
+        match self {
+            ComputeError::Full => {
+                let reason = "this node is busy with other requests of the console: try again in a few seconds\n";
+                (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "5")], reason).into_response()
+            }
+            ComputeError::Failed => (
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "the computation failed; see the log\n",
+            )
+                .into_response(),
+        }
+    }
 }
 
 impl Default for ComputeQueue {

@@ -1,17 +1,13 @@
-//! The console's list of keyspaces, as this node sees them.
+//! The console's list of keyspaces, including those of which this node has no replica.
 
-use client::survey::availability::Availability;
-use client::survey::cluster_status::ClusterStatus;
+use client::survey::keyspaces::KeyspaceSummary;
 use client::survey::verdict::describe_abstentions;
 use control::verdict::Verdict;
 use serde::Serialize;
-use serde_json::{Value, json};
-use settings::keyspace::DEFAULT;
-
-use crate::http::AdminState;
+use status::KeyspaceStatus;
 
 /// One row of the list of keyspaces.
-#[derive(Default, Serialize)]
+#[derive(Serialize)]
 pub(super) struct KeyspaceRow {
     name: String,
     /// The home region; empty if the keyspace has none.
@@ -23,76 +19,46 @@ pub(super) struct KeyspaceRow {
     /// The write rate of all clients.
     writes_per_second: f64,
     store_bytes: u64,
-    /// The reason why clients cannot write, if any.
-    no_writes: Option<String>,
     /// The progress of a migration from a live etcd.
     take_over: Option<String>,
     /// The members that do not vote, grouped by reason.
     abstentions: Vec<String>,
-    /// The fault tolerance, in the same form as in the field `now` of `/v1/cluster`; null if it is unknown.
-    may_still_be_lost: Value,
     /// The reason why this node does not serve the keyspace.
     unserved: Option<String>,
     /// Whether this node is a member of the keyspace but does not serve it.
     failed: bool,
 }
 
-/// Returns all keyspaces, `default` first, or nothing if `default` is the only one. This may be slow.
-pub(super) fn list(admin_state: &AdminState, verdict: Option<&Verdict>) -> Vec<KeyspaceRow> {
-    let others = admin_state
-        .others
-        .as_ref()
-        .map(|others| others.list())
-        .unwrap_or_default();
-    if others.is_empty() {
-        return Vec::new();
-    }
-    let others = others.into_iter().map(|other| match other.entry {
-        Ok(open) => KeyspaceRow::of(&other.name, &open.admin_state, verdict),
-        Err(reason) => KeyspaceRow::closed(other.name, reason.to_string(), other.is_member),
-    });
-    std::iter::once(KeyspaceRow::of(DEFAULT, admin_state, verdict))
-        .chain(others)
-        .collect()
-}
-
 impl KeyspaceRow {
-    fn of(name: &str, admin_state: &AdminState, verdict: Option<&Verdict>) -> KeyspaceRow {
-        let status = admin_state.requests.status();
-        let leader = status.leader.and_then(|leader| status.member(leader));
-        let live = ClusterStatus::from_statuses(vec![(name.to_owned(), (*status).clone())], Vec::new());
-        let now = live
-            .ok()
-            .map(|live| Availability::new(&live, verdict.and_then(|verdict| verdict.only(name))));
-        let outlook = admin_state.quorums.health(&status);
+    /// `local` is the keyspace's entry on the responding node, whose name is `node`.
+    pub(super) fn new(
+        summary: &KeyspaceSummary,
+        local: Option<&KeyspaceStatus>,
+        node: &str,
+        verdict: Option<&Verdict>,
+    ) -> KeyspaceRow {
+        let (status, judged) = (
+            summary.status.as_ref(),
+            verdict.and_then(|it| it.keyspace(&summary.name)),
+        );
+        let (leader, led_from) = summary.leader.clone().unzip();
+        let unserved = local.filter(|local| local.unserved.is_some());
         KeyspaceRow {
-            name: name.to_owned(),
-            home: status.home.clone(),
-            leader: leader.map(|leader| leader.name.clone()),
-            led_from: leader.map(|leader| leader.region.clone()),
-            system: status.quorum_system.clone(),
-            writes_per_second: admin_state.recent.summary().writes_per_second,
-            store_bytes: status.store_bytes,
-            no_writes: now
-                .as_ref()
-                .map_or_else(|| Some("no leader".to_owned()), Availability::write_blocker),
-            take_over: status.take_over.as_ref().map(ToString::to_string),
-            abstentions: now.map(|now| describe_abstentions(now.log())).unwrap_or_default(),
-            may_still_be_lost: outlook.map_or(
-                Value::Null,
-                |outlook| json!({ "phase1": outlook.phase1.slack, "phase2": outlook.phase2.slack }),
-            ),
-            unserved: None,
-            failed: false,
-        }
-    }
-
-    fn closed(name: String, reason: String, failed: bool) -> KeyspaceRow {
-        KeyspaceRow {
-            name,
-            unserved: Some(reason),
-            failed,
-            ..KeyspaceRow::default()
+            name: summary.name.clone(),
+            home: summary.home.clone(),
+            leader,
+            led_from,
+            system: status
+                .map_or(&summary.listing.quorum_system, |status| &status.quorum_system)
+                .clone(),
+            writes_per_second: summary.writes_per_second.unwrap_or_default(),
+            store_bytes: status.map_or(0, |status| status.store_bytes),
+            take_over: status
+                .and_then(|status| status.take_over.as_ref())
+                .map(ToString::to_string),
+            abstentions: judged.map(describe_abstentions).unwrap_or_default(),
+            unserved: unserved.and_then(|local| local.unserved.clone()),
+            failed: unserved.is_some_and(|local| local.members.iter().any(|member| member == node)),
         }
     }
 }

@@ -6,17 +6,24 @@
 //! | path | content | |
 //! |---|---|---|
 //! | `/console/` | the page | [`files`] |
-//! | `GET /v1/cluster` | the state of the cluster, from the status of its nodes | [`view`], [`peers`], [`keyspaces`], [`protection`] |
-//! | `POST /v1/what-if` | the effect of losing nodes, or of another quorum system | [`what_if`], [`compute`] |
-//! | `POST /console/v3/kv/range`, `/console/v3/auth/authenticate` | the keys of any keyspace, for administrators | [`keys`] |
+//! | `GET /v1/cluster` | the state of the cluster, with the findings of `synod status` | [`view`], [`survey`], [`peers`] |
+//! | `POST /v1/what-if` | the effect of losing nodes, or of another quorum system | [`what_if`], [`prediction`] |
+//! | `POST /console/v3/…` | the keys of any keyspace, for administrators | [`keys`], [`logins`] |
 
 mod compute;
+mod effects;
 mod files;
+mod health;
 mod keys;
 mod keyspaces;
+mod logins;
 mod peers;
+mod prediction;
 mod protection;
 mod reads;
+mod recommendations;
+mod shared_fetch;
+mod survey;
 mod view;
 mod what_if;
 
@@ -26,25 +33,36 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 
 use super::AdminState;
+use crate::admin::keyspaces::KeyspaceAdmin;
 use compute::ComputeQueue;
-use peers::PeerStatusCache;
+use logins::Logins;
+use peers::Peers;
+use recommendations::Recommender;
 
-/// The state that only the console needs.
+/// The state that only the console needs. Views, simulations and recommendations do not wait for each other.
 struct ConsoleState {
-    peers: PeerStatusCache,
-    compute: ComputeQueue,
+    keyspaces: Arc<KeyspaceAdmin>,
+    peers: Peers,
+    views: ComputeQueue,
+    simulations: ComputeQueue,
+    recommender: Recommender,
+    logins: Logins,
 }
 
 /// Returns the console's routes.
-pub(super) fn router() -> Router<Arc<AdminState>> {
+pub(super) fn router(default: &AdminState, keyspaces: Arc<KeyspaceAdmin>) -> Router<Arc<AdminState>> {
     let console = ConsoleState {
-        peers: PeerStatusCache::default(),
-        compute: ComputeQueue::default(),
+        keyspaces,
+        peers: Peers::new(default.caller.clone()),
+        views: ComputeQueue::default(),
+        simulations: ComputeQueue::default(),
+        recommender: Recommender::default(),
+        logins: Logins::default(),
     };
     Router::new()
         .route("/v1/cluster", get(view::cluster))
         .route("/v1/what-if", post(what_if::answer))
+        .merge(keys::router())
         .route_layer(Extension(Arc::new(console)))
         .merge(files::router())
-        .merge(keys::router())
 }

@@ -1,45 +1,56 @@
-//! What protects each keyspace against losses: its survival goal and its continuous backup.
+//! What protects each keyspace against losses: its survival goal, its placement and its continuous backup.
 
+use client::findings::keyspaces::{goal_condition, placement_condition};
+use client::findings::{Condition, Survey, backup};
 use serde::Serialize;
 use settings::keyspace::DEFAULT;
-use status::{BackupStatus, GoalStatus};
+use status::{BackupStatus, GoalStatus, NodeStatus};
 
-use crate::http::AdminState;
-
-/// The survival goal and the continuous backup of a keyspace.
-#[derive(Serialize)]
+/// The protection of a keyspace. A state is `None` if the keyspace does not use the feature.
+#[derive(Default, Serialize)]
 pub(super) struct Protection {
     keyspace: String,
     /// The home region; empty if the keyspace has none.
     home: String,
     goal: Option<GoalStatus>,
-    /// `None` if continuous backup is disabled on this node.
+    goal_state: Option<Condition>,
     backup: Option<BackupStatus>,
+    backup_state: Option<Condition>,
+    placement_state: Option<Condition>,
+    /// The single failures with which its quorum system can lose acknowledged writes.
+    pub(super) risks: Vec<String>,
 }
 
-/// Returns the protection of all keyspaces that this node serves, `default` first.
-pub(super) fn list(admin_state: &AdminState) -> Vec<Protection> {
-    let others = admin_state
-        .others
-        .as_ref()
-        .map(|others| others.list())
-        .unwrap_or_default();
-    let others = others
-        .into_iter()
-        .filter_map(|other| Some(Protection::of(&other.name, &other.entry.ok()?.admin_state)));
-    std::iter::once(Protection::of(DEFAULT, admin_state))
-        .chain(others)
-        .collect()
+/// Returns the protection of all keyspaces, `default` first.
+pub(super) fn list(survey: &Survey<'_>) -> Vec<Protection> {
+    let archived = backup::of_log(survey.live);
+    let default = Protection {
+        backup: archived.cloned(),
+        backup_state: archived.map(backup::condition),
+        ..Protection::of(survey, DEFAULT, Some(survey.live.most_current()))
+    };
+    let others = survey.keyspaces.iter().skip(1).map(|keyspace| Protection {
+        home: keyspace.home.clone(),
+        backup: keyspace.backup.clone(),
+        backup_state: backup::condition_of(keyspace, survey.live),
+        placement_state: placement_condition(&keyspace.listing),
+        ..Protection::of(survey, &keyspace.name, keyspace.status.as_ref())
+    });
+    std::iter::once(default).chain(others).collect()
 }
 
 impl Protection {
-    fn of(keyspace: &str, admin_state: &AdminState) -> Protection {
-        let status = admin_state.requests.status();
+    fn of(survey: &Survey<'_>, name: &str, status: Option<&NodeStatus>) -> Protection {
+        let judged = survey.verdict.ok().and_then(|verdict| verdict.keyspace(name));
+        let newest = status.and_then(|status| status.active_configurations().pop());
+        let hazards = newest.map(|newest| newest.hazards_with_regions()).unwrap_or_default();
         Protection {
-            keyspace: keyspace.to_owned(),
-            home: status.home.clone(),
-            goal: status.goal.clone(),
-            backup: status.backup.clone(),
+            keyspace: name.to_owned(),
+            home: status.map(|status| status.home.clone()).unwrap_or_default(),
+            goal: status.and_then(|status| status.goal.clone()),
+            goal_state: status.and_then(|status| goal_condition(status, judged)),
+            risks: hazards.iter().map(ToString::to_string).collect(),
+            ..Protection::default()
         }
     }
 }

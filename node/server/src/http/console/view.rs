@@ -3,26 +3,28 @@
 use std::sync::Arc;
 
 use axum::extract::State;
-use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use client::findings::{Survey, Vantage};
 use client::survey::availability::Availability;
-use client::survey::cluster_status::ClusterStatus;
-use client::survey::connections::{correct_verdict, describe_errors};
+use client::survey::connections::correct_verdict;
+use client::survey::verdict::VerdictError;
 use control::verdict::Verdict;
 use engine::metrics::LastCommit;
-use quorum::local_reads::LocalReadModel;
 use quorum::{Member, NodeId, Role as Part};
 use serde::Serialize;
 use serde_json::Value;
 use status::settings_comparison::SettingsComparison;
-use status::{DiskStatus, LatencyQuantiles, MemoryStatus, NodeStatus, Role, SnapshotTransferStatus, suggests_recovery};
+use status::{DiskStatus, KeyspaceStatus, LatencyQuantiles, MemoryStatus, Role, SnapshotTransferStatus};
 
 use super::ConsoleState;
-use super::keyspaces::{self, KeyspaceRow};
-use super::peers::PeerStatus;
+use super::health::Health;
+use super::keyspaces::KeyspaceRow;
+use super::peers::{PeerKeyspaces, console_url};
 use super::protection::{self, Protection};
 use super::reads::{self, ReadLatencies};
+use super::survey::ClusterSurvey;
+use crate::calls::overviews::{NodeOverview, ReplicaOverview};
 use crate::http::AdminState;
 
 /// The response of `/v1/cluster`.
@@ -37,14 +39,10 @@ struct ClusterResponse {
     settings: Option<SettingsComparison>,
     /// Whether writes and elections work, the losses that the cluster can still survive, and the nodes that are down.
     now: Value,
-    /// Why nodes cannot connect to each other, as sentences.
-    connection_errors: Vec<String>,
-    /// The reason why writes do not work, if any.
-    no_writes: Option<String>,
-    /// The raised alarms. Empty if writes already fail for another reason.
-    blocking_alarms: Vec<String>,
-    /// Whether a restore or a migration into `default` has not finished.
-    restoring: bool,
+    /// What `synod status` says.
+    health: Health,
+    /// The single failures with which the quorum system can lose acknowledged writes.
+    risks: Vec<String>,
     /// The current quorum system.
     system: String,
     /// The next quorum system, during a configuration change.
@@ -74,8 +72,8 @@ struct MemberView {
     zone: String,
     part: Part,
     up: bool,
-    /// Whether its admin port responds.
-    running: bool,
+    /// The address of its console, if it has reported one that other machines can reach.
+    console_url: Option<String>,
     /// The reason why the member does not vote although it is up.
     abstains: Option<String>,
     on_leave: bool,
@@ -85,7 +83,6 @@ struct MemberView {
 /// The status that a member reports about itself.
 #[derive(Serialize)]
 struct MemberSelfReport {
-    endpoint: String,
     role: Role,
     version: String,
     uptime_seconds: u64,
@@ -106,171 +103,121 @@ struct MemberSelfReport {
     backup_url: Option<String>,
 }
 
-/// The statuses of all reachable nodes. The responding node comes first.
-pub(super) struct ClusterSurvey {
-    pub(super) live: ClusterStatus,
-    statuses: Vec<PeerStatus>,
-    /// The statuses of the nodes that run, but are not connected to the responding one.
-    disconnected: Option<Arc<Vec<PeerStatus>>>,
+/// What the response is computed from.
+struct ViewInput {
+    survey: ClusterSurvey,
+    verdict: Option<Verdict>,
+    settings: Option<SettingsComparison>,
+    /// This node's entries for the keyspaces other than `default`.
+    own_keyspaces: Vec<KeyspaceStatus>,
+    peer_keyspaces: Arc<PeerKeyspaces>,
 }
 
-/// This node knows no configuration yet.
-#[derive(Debug, thiserror::Error)]
-#[error("this node has not read its disk yet, or belongs to no cluster")]
-pub(super) struct NoClusterError;
+pub(super) async fn cluster(
+    State(default): State<Arc<AdminState>>,
+    Extension(console): Extension<Arc<ConsoleState>>,
+) -> Response {
+    let (status, catalogue) = (default.requests.status(), default.state.keyspaces().unwrap_or_default());
+    let rows = catalogue.catalogue.values().filter(|row| row.deleted.is_none());
+    let names = Vec::from_iter(rows.map(|row| row.name.clone()));
+    let (survey, verdict, settings, peer_keyspaces) = tokio::join!(
+        ClusterSurvey::collect(&default, &console.peers),
+        default.verdict(),
+        default.compare_settings(),
+        console.peers.keyspaces(&status, &names)
+    );
+    let survey = match survey {
+        Ok(survey) => survey,
+        Err(error) => return error.into_response(),
+    };
 
-impl ClusterSurvey {
-    /// Collects the status of this node and of all reachable peers.
-    pub(super) async fn collect(
-        admin_state: &Arc<AdminState>,
-        console: &ConsoleState,
-    ) -> Result<ClusterSurvey, NoClusterError> {
-        let own = admin_state.requests.status();
-        let endpoint = admin_state.listen.http.to_string();
-        let others = console.peers.get(&own, endpoint.clone()).await;
-        let disconnected = console.peers.get_disconnected(&own, endpoint.clone());
-        let mut told = vec![PeerStatus {
-            endpoint,
-            recent: admin_state.recent.summary(),
-            last_commit: admin_state.commits.last(&own),
-            status: NodeStatus::clone(&own),
-        }];
-        told.extend(others.iter().cloned());
-        let statuses = told.iter().map(|page| (page.endpoint.clone(), page.status.clone()));
-        let live = ClusterStatus::from_statuses(statuses.collect(), Vec::new()).map_err(|_| NoClusterError)?;
-        Ok(ClusterSurvey {
-            live,
-            statuses: told,
-            disconnected,
-        })
-    }
-
-    /// Returns the regions of the members, in the order of the members.
-    pub(super) fn regions(&self) -> Vec<String> {
-        let mut regions: Vec<String> = Vec::new();
-        for member in self.live.newest().members() {
-            if !regions.contains(&member.region) {
-                regions.push(member.region.clone());
-            }
-        }
-        regions
-    }
-
-    /// Returns the shortest measured round-trip time between the nodes of each pair of regions, in microseconds.
-    pub(super) fn round_trips(&self, regions: &[String]) -> Vec<Vec<Option<u64>>> {
-        let (members, measured) = (self.live.newest().members(), self.live.round_trips());
-        let shortest = |from: &String, to: &String| {
-            let pairs = members.iter().flat_map(|a| members.iter().map(move |b| (a, b)));
-            let pairs = pairs.filter(|(a, b)| a.region == *from && b.region == *to && a.node != b.node);
-            let pairs: Vec<(&Member, &Member)> = pairs.collect();
-            if pairs.is_empty() {
-                // A region with a single node has no round trip within it.
-                return Some(0);
-            }
-            pairs.iter().filter_map(|(a, b)| measured.between(a, b)).min()
+    // Computing the fault tolerance of a large quorum system is slow.
+    let keyspaces = console.keyspaces.clone();
+    let view = move || {
+        let input = ViewInput {
+            survey,
+            verdict: verdict.ok(),
+            settings,
+            own_keyspaces: keyspaces.local_statuses(&names),
+            peer_keyspaces,
         };
-        let row = |from| regions.iter().map(|to| shortest(from, to)).collect();
-        regions.iter().map(row).collect()
-    }
+        ClusterResponse::new(&default, input)
+    };
+    console.views.run(view).await.map(Json).into_response()
+}
 
-    /// Returns the planner's model of local reads, if they are enabled for `default`.
-    pub(super) fn everywhere(&self) -> Option<LocalReadModel> {
-        let PeerStatus { status, recent, .. } = &self.statuses[0];
-        let planned = status.reads.planned(recent.writes_per_second, None);
-        status.reads.everywhere.then_some(planned)
-    }
-
-    /// Returns the leader, according to the nodes with the highest ballot.
-    pub(super) fn leader(&self) -> Option<NodeId> {
-        let statuses = self.statuses.iter().map(|page| &page.status);
-        let newest = statuses
-            .filter(|status| status.leader.is_some())
-            .max_by_key(|status| (status.ballot_round, status.leader == Some(status.node)));
-        newest.and_then(|status| status.leader)
-    }
-
-    fn view(
-        self,
-        admin_state: &AdminState,
-        mut verdict: Option<Verdict>,
-        settings: Option<SettingsComparison>,
-    ) -> ClusterResponse {
-        let mut running = self.live.clone();
-        let is_new = |page: &&PeerStatus| self.statuses.iter().all(|known| known.status.node != page.status.node);
-        let disconnected = self
-            .disconnected
-            .iter()
-            .flat_map(|statuses| statuses.iter())
-            .filter(is_new);
-        (running.nodes).extend(disconnected.map(|page| (page.endpoint.clone(), page.status.clone())));
-        if let Some(verdict) = &mut verdict {
-            correct_verdict(&running, verdict);
-            // The nodes that count as down may run.
-            (verdict.recovery_advice).take_if(|advice| self.disconnected.is_none() && suggests_recovery(advice));
+impl ClusterResponse {
+    fn new(default: &AdminState, mut input: ViewInput) -> ClusterResponse {
+        let (survey, live, own) = (&input.survey, &input.survey.live, input.survey.own());
+        if let Some(verdict) = &mut input.verdict {
+            correct_verdict(live, verdict);
         }
-        let now = Availability::evaluate(&self.live);
-        let own = &self.statuses[0].status;
-        let regions = self.regions();
+        let verdict = input.verdict.as_ref();
+        let now = Availability::new(live, verdict.cloned());
+        let keyspaces = survey.summarize_keyspaces(default, &input.own_keyspaces, &input.peer_keyspaces, verdict);
+        let known = Survey {
+            live,
+            now: &now,
+            verdict: verdict.ok_or(&VerdictError::NotCurrent),
+            keyspaces: &keyspaces,
+            settings: input.settings.as_ref(),
+            vantage: Vantage::Node,
+        };
+        let protection = protection::list(&known);
+        let rows = keyspaces.iter().map(|summary| {
+            let local = input.own_keyspaces.iter().find(|local| local.name == summary.name);
+            KeyspaceRow::new(summary, local, &own.name, verdict)
+        });
+
+        let (regions, leader) = (survey.regions(), live.leadership().leader);
         let millis = |micros: Option<u64>| micros.map(|micros| micros as f64 / 1000.0);
-        let round_trips = self.round_trips(&regions);
-        let leader = self.leader();
-        let mut members: Vec<&Member> = self.live.newest().members().iter().collect();
+        let round_trips = survey.round_trips(&regions).into_iter();
+        let mut members: Vec<&Member> = live.newest().members().iter().collect();
         members.sort_by_key(|member| regions.iter().position(|region| *region == member.region));
-        let seen = members.into_iter().map(|member| MemberView {
+        ClusterResponse {
+            cluster: own.cluster.clone(),
+            node: own.node,
+            health: Health::of(&known),
+            risks: protection[0].risks.clone(),
+            keyspaces: rows.collect(),
+            system: own.quorum_system.clone(),
+            next_system: own.is_changing().then(|| live.newest().spec().to_string()),
+            epoch: own.epoch,
+            last_commit: leader.and_then(|leader| survey.node(leader)?.last_commit.clone()),
+            leader,
+            members: Vec::from_iter(members.into_iter().map(|member| MemberView::new(member, survey, &now))),
+            round_trips_ms: round_trips.map(|row| row.into_iter().map(millis).collect()).collect(),
+            regions,
+            now: now.json(),
+            reads: reads::list(default, &live.round_trips()),
+            protection,
+            verdict: input.verdict,
+            settings: input.settings,
+        }
+    }
+}
+
+impl MemberView {
+    fn new(member: &Member, survey: &ClusterSurvey, now: &Availability) -> MemberView {
+        let overview = survey.node(member.node);
+        MemberView {
             node: member.node,
             name: member.name.clone(),
             region: member.region.clone(),
             zone: member.zone.clone(),
             part: member.role,
             up: !now.down.contains(&member.node),
-            running: running.nodes.iter().any(|(_, status)| status.node == member.node),
+            console_url: overview.and_then(|it| console_url(&member.address, it.admin_address, it.has_admin_tls)),
             abstains: now.abstention(member.node).map(|reason| reason.to_string()),
             on_leave: now.in_maintenance.contains(&member.node),
-            page: self
-                .statuses
-                .iter()
-                .find(|page| page.status.node == member.node)
-                .map(own_status),
-        });
-        ClusterResponse {
-            cluster: own.cluster.clone(),
-            node: own.node,
-            keyspaces: keyspaces::list(admin_state, verdict.as_ref()),
-            verdict,
-            settings,
-            connection_errors: describe_errors(&running),
-            no_writes: now.write_blocker(),
-            blocking_alarms: if own.can_commit() && !own.restoring && !own.handed_back {
-                own.alarms.clone()
-            } else {
-                Vec::new()
-            },
-            restoring: own.restoring,
-            system: own.quorum_system.clone(),
-            next_system: own.is_changing().then(|| self.live.newest().spec().to_string()),
-            epoch: own.epoch,
-            last_commit: self
-                .statuses
-                .iter()
-                .filter(|page| Some(page.status.node) == leader)
-                .find_map(|page| page.last_commit.clone()),
-            leader,
-            members: seen.collect(),
-            round_trips_ms: (round_trips.into_iter())
-                .map(|row| row.into_iter().map(millis).collect())
-                .collect(),
-            regions,
-            now: now.json(),
-            reads: reads::list(admin_state, &self.live.round_trips()),
-            protection: protection::list(admin_state),
+            page: overview.map(own_status),
         }
     }
 }
 
-fn own_status(page: &PeerStatus) -> MemberSelfReport {
-    let status = &page.status;
+fn own_status(overview: &NodeOverview) -> MemberSelfReport {
+    let ReplicaOverview { status, recent } = &overview.default;
     MemberSelfReport {
-        endpoint: page.endpoint.clone(),
         role: status.role,
         version: status.version.clone(),
         uptime_seconds: status.uptime_seconds,
@@ -282,27 +229,8 @@ fn own_status(page: &PeerStatus) -> MemberSelfReport {
         disk: status.disk,
         memory: status.memory,
         store_bytes: status.store_bytes,
-        requests_per_second: page.recent.throughput_rps,
-        commit_ms: page.recent.consensus_latency_ms,
+        requests_per_second: recent.throughput_rps,
+        commit_ms: recent.consensus_latency_ms,
         backup_url: status.backup.as_ref().map(|backup| backup.url.clone()),
-    }
-}
-
-pub(super) async fn cluster(
-    State(admin_state): State<Arc<AdminState>>,
-    Extension(console): Extension<Arc<ConsoleState>>,
-) -> Response {
-    let survey = ClusterSurvey::collect(&admin_state, &console);
-    let (survey, verdict, settings) = tokio::join!(survey, admin_state.verdict(), admin_state.compare_settings());
-    let survey = match survey {
-        Ok(survey) => survey,
-        Err(reason) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
-    };
-    // Computing the fault tolerance of a large quorum system is slow.
-    let asked = admin_state.clone();
-    let view = move || survey.view(&asked, verdict.ok(), settings);
-    match console.compute.run(view).await {
-        Ok(view) => Json(view).into_response(),
-        Err(unanswered) => unanswered.into_response(),
     }
 }

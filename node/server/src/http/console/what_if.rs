@@ -1,8 +1,4 @@
-//! `POST /v1/what-if`: the effect of losing nodes, and the cost of other quorum systems, computed by the planner.
-//!
-//! The planner uses the round-trip times that the nodes have measured. A latency that depends on an unknown round trip
-//! is `null`: each latency is computed twice, with zero and with infinity for the unknown round trips, and counts as
-//! known only if both results are equal.
+//! `POST /v1/what-if`: the effect of losing nodes, and the cost of other quorum systems.
 
 use std::sync::Arc;
 
@@ -10,39 +6,48 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use control::verdict::{ToleranceCache, Verdict, judge};
-use quorum::planner::{FailureCounts, OutageReport, PlanError, PlanRequest, outage, plan};
-use quorum::succession::Leadership;
-use quorum::{NodeId, SystemSpec};
+use base::shell::option;
+use client::findings::{Condition, Level};
+use client::survey::availability::Availability;
+use client::survey::leadership::leader_command;
+use client::systems::{SystemError, replace_system};
+use control::verdict::{Observation, ToleranceCache, Verdict, judge};
+use quorum::{Configuration, NodeId};
 use serde::{Deserialize, Serialize};
+use settings::keyspace::DEFAULT;
 
-use super::ConsoleState;
 use super::compute::ComputeError;
-use super::view::ClusterSurvey;
+use super::prediction::{OutageTimes, PlannerInput};
+use super::survey::ClusterSurvey;
+use super::{ConsoleState, effects};
 use crate::http::AdminState;
 
 /// Maximum number of systems in a request.
-const MAX_SYSTEMS: usize = 12;
+const MAX_SYSTEMS: usize = 32;
 /// Maximum length of a system's text.
 const MAX_SYSTEM_BYTES: usize = 4096;
-/// The maximum number of voters for the planner. With more voters, planning takes too long.
-const MAX_PLANNED_VOTERS: usize = 15;
-/// The stand-in for an infinite round-trip time, in microseconds.
-const INFINITE_ROUND_TRIP: u64 = 1 << 40;
 
 /// The request of `/v1/what-if`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct WhatIfRequest {
-    /// The nodes that are assumed to have failed.
+    /// The nodes that are assumed to have failed, besides those that do not vote now.
     #[serde(default)]
-    gone: Vec<u64>,
+    gone: Vec<NodeId>,
     /// The quorum systems to compare with the current one.
     #[serde(default)]
-    systems: Vec<String>,
+    systems: Vec<AskedSystem>,
     /// Whether to add the planner's recommendations.
     #[serde(default)]
     best: bool,
+}
+
+/// A quorum system as text, under the present leader or under another one.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(untagged)]
+enum AskedSystem {
+    Text(String),
+    Led { system: String, leader: NodeId },
 }
 
 /// The response of `/v1/what-if`. It lists the current quorum system first, then the requested systems, then those that
@@ -54,302 +59,200 @@ struct WhatIfResponse {
     no_plan: Option<String>,
     /// The state that all keyspaces would be in; `None` while this node cannot judge them.
     verdict: Option<Verdict>,
+    /// What the loss of the nodes in `gone` would do.
+    effects: Vec<Condition>,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct SystemRow {
     system: String,
-    /// The reason why the system is invalid. The other fields are then empty.
+    /// The texts in the request that the row stands for.
+    asked: Vec<String>,
+    /// The reason why the system is invalid. The fields after `fault_kind` are then empty.
     fault: Option<String>,
+    fault_kind: Option<FaultKind>,
     told: Option<OutageTimes>,
     /// The leader that the planner recommends for this system.
-    best_leader: Option<u64>,
+    best_leader: Option<NodeId>,
+    /// The commands that lead to the predicted latencies.
+    commands: Vec<String>,
+    /// Whether those commands move the leader.
+    #[serde(skip)]
+    is_moved: bool,
 }
 
-/// An [`OutageReport`] whose latencies may be unknown. All times are in microseconds.
-#[derive(Serialize)]
-struct OutageTimes {
-    writes: bool,
-    elections: bool,
-    leader: Option<u64>,
-    commit: Option<u64>,
-    election: Option<u64>,
-    quorum: Vec<NodeId>,
-    clients: Vec<RegionLatency>,
-    electing: Option<FailureCounts>,
-    committing: Option<FailureCounts>,
-    hazards: Vec<String>,
-}
-
-#[derive(Serialize)]
-struct RegionLatency {
-    region: String,
-    write: Option<u64>,
+#[derive(Copy, Clone, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum FaultKind {
+    /// The text is no quorum system.
+    Mistyped,
+    /// Two of its quorums do not intersect.
+    Unsafe,
+    /// It does not fit the members.
+    Unfit,
 }
 
 pub(super) async fn answer(
-    State(admin_state): State<Arc<AdminState>>,
+    State(default): State<Arc<AdminState>>,
     Extension(console): Extension<Arc<ConsoleState>>,
-    Json(question): Json<WhatIfRequest>,
+    Json(mut question): Json<WhatIfRequest>,
 ) -> Response {
-    if question.systems.len() > MAX_SYSTEMS || question.systems.iter().any(|system| system.len() > MAX_SYSTEM_BYTES) {
+    let is_too_long = |asked: &AskedSystem| asked.parts().0.len() > MAX_SYSTEM_BYTES;
+    if question.systems.len() > MAX_SYSTEMS || question.systems.iter().any(is_too_long) {
         let reason =
             format!("at most {MAX_SYSTEMS} systems can be compared, of at most {MAX_SYSTEM_BYTES} bytes each\n");
         return (StatusCode::BAD_REQUEST, reason).into_response();
     }
-    let survey = match ClusterSurvey::collect(&admin_state, &console).await {
+    let survey = match ClusterSurvey::collect(&default, &console.peers).await {
         Ok(survey) => survey,
-        Err(reason) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
+        Err(error) => return error.into_response(),
     };
-    let observation = admin_state.observe().await.ok();
-    let respond = move || {
-        let verdict = observation.map(|mut observation| {
-            observation.assumed_down = question.gone.iter().copied().map(NodeId).collect();
-            // This thread has a low priority, so it must not lock the cache that scrapes use.
-            judge(&observation, &mut ToleranceCache::default())
-        });
-        compare(&survey, &question, verdict)
+    let no_plan = match add_recommendations(&mut question, &survey, &console).await {
+        Ok(no_plan) => no_plan,
+        Err(error) => return error.into_response(),
     };
-    match console.compute.run(respond).await {
-        Ok(answer) => Json(answer).into_response(),
-        Err(unanswered) => unanswered.into_response(),
-    }
+    let observation = default.observe().await.ok();
+    let respond = move || WhatIfResponse {
+        no_plan,
+        ..simulate(&survey, &question, observation)
+    };
+    console.simulations.run(respond).await.map(Json).into_response()
 }
 
-impl IntoResponse for ComputeError {
-    fn into_response(self) -> Response {
-        let (code, reason) = match self {
-            ComputeError::Full => (
-                StatusCode::SERVICE_UNAVAILABLE,
-                "too many requests at the same time: try again\n",
-            ),
-            ComputeError::Failed => (
-                StatusCode::INTERNAL_SERVER_ERROR,
-                "the computation failed; see the log\n",
-            ),
-        };
-        (code, reason).into_response()
+/// Adds the planner's choices to the systems, if they are requested. Returns the reason if there are none.
+async fn add_recommendations(
+    question: &mut WhatIfRequest,
+    survey: &ClusterSurvey,
+    console: &ConsoleState,
+) -> Result<Option<String>, ComputeError> {
+    if !question.best {
+        return Ok(None);
     }
-}
-
-fn compare(survey: &ClusterSurvey, question: &WhatIfRequest, verdict: Option<Verdict>) -> WhatIfResponse {
     let input = PlannerInput::new(survey);
-    let gone: Vec<NodeId> = question.gone.iter().copied().map(NodeId).collect();
-    let members = &input.least.members;
-    let now = survey.live.newest().spec().clone();
-    let mut rows = vec![input.row(now.to_string(), Ok(now), &gone, None)];
-    for text in &question.systems {
-        let system = SystemSpec::read(text, members).map_err(|fault| fault.to_string());
-        let named = system.as_ref().map_or_else(|_| text.clone(), ToString::to_string);
-        if rows.iter().all(|row| row.system != named) {
-            rows.push(input.row(named, system, &gone, None));
-        }
+    if let Err(reason) = input.check_plannable() {
+        return Ok(Some(reason.to_string()));
     }
-    let mut no_plan = None;
-    if question.best {
-        match input.plan() {
-            Ok(choices) => {
-                for (system, leader) in choices {
-                    let named = system.to_string();
-                    match rows.iter_mut().find(|row| row.system == named) {
-                        Some(row) => _ = row.best_leader.get_or_insert(leader.0),
-                        None => rows.push(input.row(named, Ok(system), &gone, Some(leader.0))),
-                    }
-                }
-            }
-            Err(reason) => no_plan = Some(reason.to_string()),
-        }
+    let found = console.recommender.get(survey.live.newest().epoch(), input).await?;
+    let choices = match found.choices.as_ref().ok_or(ComputeError::Failed)? {
+        Ok(choices) => choices,
+        Err(reason) => return Ok(Some(reason.to_string())),
+    };
+    question
+        .systems
+        .extend(choices.iter().map(|(system, leader)| AskedSystem::Led {
+            system: system.to_string(),
+            leader: *leader,
+        }));
+    Ok(None)
+}
+
+fn simulate(survey: &ClusterSurvey, question: &WhatIfRequest, mut observation: Option<Observation>) -> WhatIfResponse {
+    let (input, current) = (PlannerInput::new(survey), survey.live.newest());
+    let down = Availability::evaluate(&survey.live).unavailable();
+    let gone = [&down[..], &question.gone].concat();
+    let systems = compare(&input, current, &question.systems, &gone);
+    let verdict = observation.as_mut().map(|observation| {
+        observation.assumed_down = question.gone.iter().copied().collect();
+        // This thread has a low priority, so it must not lock the cache that scrapes use.
+        judge(observation, &mut ToleranceCache::default())
+    });
+
+    let mut effects = Vec::new();
+    if !question.gone.is_empty() {
+        effects = match observation.as_ref().zip(verdict.as_ref()) {
+            Some((observation, verdict)) => effects::describe_keyspaces(observation, verdict),
+            None => vec![Condition::new(
+                Level::Warn,
+                "This node cannot tell which keyspaces would stop.",
+            )],
+        };
+        let commit = input
+            .predict(current.spec(), None, &down)
+            .ok()
+            .and_then(|before| before.commit);
+        let works = verdict
+            .as_ref()
+            .is_some_and(|it| it.keyspaces[0].state == control::verdict::State::Working);
+        let (after, leader) = (systems[0].told.as_ref().filter(|_| works), input.leadership.leader);
+        effects.extend(after.and_then(|after| effects::describe_leader(after, leader, commit, current.members())));
     }
     WhatIfResponse {
-        systems: rows,
-        no_plan,
+        systems,
+        no_plan: None,
         verdict,
+        effects,
     }
 }
 
-/// Two versions of the planner's input for the cluster. Unknown round-trip times are zero in `least`, and infinite in
-/// `most`.
-struct PlannerInput {
-    least: PlanRequest,
-    most: PlanRequest,
-    leadership: Leadership,
-    /// A pair of regions without a measured round-trip time, if any.
-    unknown: Option<(String, String)>,
-}
-
-/// The reason why the planner has no recommendation.
-#[derive(Debug, thiserror::Error)]
-enum NoPlanError {
-    #[error("no reachable node has measured the round-trip time between {0} and {1}")]
-    UnknownRoundTrip(String, String),
-    #[error("planning for more than {MAX_PLANNED_VOTERS} voters takes too long here: run `synod quorum plan`")]
-    TooManyVoters,
-    #[error("{0}")]
-    Impossible(PlanError),
-}
-
-impl PlannerInput {
-    fn new(survey: &ClusterSurvey) -> PlannerInput {
-        let members = survey.live.newest().members().to_vec();
-        let regions = survey.regions();
-        let measured = survey.round_trips(&regions);
-        let filled = |unknown: u64| {
-            let row = |row: &Vec<Option<u64>>| row.iter().map(|trip| trip.unwrap_or(unknown)).collect();
-            measured.iter().map(row).collect::<Vec<Vec<u64>>>()
+/// Returns a row for the current system, and one for each other system or leader that is asked for.
+fn compare(input: &PlannerInput, current: &Configuration, asked: &[AskedSystem], gone: &[NodeId]) -> Vec<SystemRow> {
+    let mut rows = vec![SystemRow::new(input, current, None, gone)];
+    for (text, leader) in asked.iter().map(AskedSystem::parts) {
+        let row = match replace_system(current, text) {
+            Ok(configuration) => SystemRow::new(input, &configuration, leader, gone),
+            Err(error) => SystemRow::invalid(text, &error),
         };
-        let least = PlanRequest {
-            everywhere: survey.everywhere(),
-            reluctance: survey.live.reluctance_settings(),
-            ..PlanRequest::with_defaults(members, regions.clone(), filled(0))
-        };
-        let most = PlanRequest {
-            round_trips: filled(INFINITE_ROUND_TRIP),
-            ..least.clone()
-        };
-        let mut places = (0..regions.len()).flat_map(|from| (0..regions.len()).map(move |to| (from, to)));
-        let unknown = places.find(|(from, to)| measured[*from][*to].is_none());
-        PlannerInput {
-            least,
-            most,
-            leadership: survey.live.leadership(),
-            unknown: unknown.map(|(from, to)| (regions[from].clone(), regions[to].clone())),
-        }
-    }
-
-    fn row(
-        &self,
-        named: String,
-        system: Result<SystemSpec, String>,
-        gone: &[NodeId],
-        best_leader: Option<u64>,
-    ) -> SystemRow {
-        let told = system.and_then(|system| {
-            let compute = |request| outage(request, &system, &self.leadership, gone).map_err(|it| it.to_string());
-            let least = compute(&self.least)?;
-            let most = if self.unknown.is_some() {
-                compute(&self.most)?
-            } else {
-                least.clone()
-            };
-            Ok(OutageTimes::of(least, &most))
+        let moved_to = |row: &SystemRow| row.best_leader.filter(|_| row.is_moved);
+        let same = rows
+            .iter()
+            .position(|known| known.system == row.system && moved_to(known) == moved_to(&row));
+        let index = same.unwrap_or_else(|| {
+            rows.push(row);
+            rows.len() - 1
         });
-        SystemRow {
-            system: named,
-            fault: told.as_ref().err().cloned(),
-            told: told.ok(),
-            best_leader,
-        }
+        rows[index].best_leader = rows[index].best_leader.or(leader);
+        rows[index].asked.push(text.to_owned());
     }
+    rows
+}
 
-    /// Returns the best quorum systems and leaders for the cluster.
-    fn plan(&self) -> Result<Vec<(SystemSpec, NodeId)>, NoPlanError> {
-        if let Some((from, to)) = &self.unknown {
-            return Err(NoPlanError::UnknownRoundTrip(from.clone(), to.clone()));
+impl AskedSystem {
+    fn parts(&self) -> (&str, Option<NodeId>) {
+        match self {
+            AskedSystem::Text(system) => (system, None),
+            AskedSystem::Led { system, leader } => (system, Some(*leader)),
         }
-        let voters = self.least.members.iter().filter(|member| member.role.votes());
-        if voters.count() > MAX_PLANNED_VOTERS {
-            return Err(NoPlanError::TooManyVoters);
-        }
-        let planned = plan(&self.least).map_err(NoPlanError::Impossible)?;
-        let choices = planned.choices.into_iter();
-        Ok(choices.map(|choice| (choice.system, choice.leader)).collect())
     }
 }
 
-impl OutageTimes {
-    fn of(least: OutageReport, most: &OutageReport) -> OutageTimes {
-        let sure = |least: Option<u64>, most: Option<u64>| least.filter(|_| least == most);
-        let same_leader = least.leader == most.leader;
-        let clients = least.clients.iter().map(|wait| {
-            let far = most.clients.iter().find(|far| far.region == wait.region);
-            RegionLatency {
-                region: wait.region.clone(),
-                write: sure(Some(wait.write), far.map(|far| far.write)),
-            }
-        });
-        OutageTimes {
-            writes: least.writes,
-            elections: least.elections,
-            leader: least.leader.filter(|_| same_leader).map(|leader| leader.0),
-            commit: sure(least.commit, most.commit),
-            election: sure(least.election, most.election),
-            clients: clients.collect(),
-            quorum: if least.quorum == most.quorum {
-                least.quorum
-            } else {
-                Vec::new()
+impl SystemRow {
+    fn new(input: &PlannerInput, configuration: &Configuration, leader: Option<NodeId>, gone: &[NodeId]) -> SystemRow {
+        let system = configuration.spec().to_string();
+        let region = leader
+            .and_then(|leader| configuration.member(leader))
+            .map(|member| &member.region);
+        let relocation = region.and_then(|region| leader_command(DEFAULT, configuration, &input.leadership, region));
+        let is_moved = relocation.is_some();
+        let apply = format!("synod quorum apply {} --dry-run", option("--system", &system));
+        match input.predict(configuration.spec(), leader.filter(|_| is_moved), gone) {
+            Ok(told) => SystemRow {
+                system,
+                told: Some(told),
+                best_leader: leader,
+                commands: std::iter::once(apply).chain(relocation).collect(),
+                is_moved,
+                ..SystemRow::default()
             },
-            electing: least.electing,
-            committing: least.committing,
-            hazards: least.hazards,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use quorum::Member;
-
-    use super::*;
-
-    /// Returns a cluster with two nodes in "us", two in "eu" and one in "ap". Node 1, in "us", is the leader. The
-    /// round-trip time between "eu" and "ap" is unknown.
-    fn input() -> PlannerInput {
-        let regions = ["us", "eu", "ap"].map(str::to_owned).to_vec();
-        let member = |(node, region): (u64, &str)| -> Member {
-            let text = format!("node = {node}\nname = \"n{node}\"\nregion = \"{region}\"\naddress = \"h:{node}\"\n");
-            toml::from_str(&text).expect("a member")
-        };
-        let members: Vec<Member> = (1..).zip(["us", "us", "eu", "eu", "ap"]).map(member).collect();
-        let request = |unknown: u64| PlanRequest {
-            members: members.clone(),
-            regions: regions.clone(),
-            round_trips: vec![
-                vec![1_000, 70_000, 150_000],
-                vec![70_000, 1_000, unknown],
-                vec![150_000, unknown, 0],
-            ],
-            clients: Vec::new(),
-            reads: 0,
-            leases: false,
-            everywhere: None,
-            electing: FailureCounts::default(),
-            committing: FailureCounts::default(),
-            commit_within: None,
-            reluctance: Default::default(),
-        };
-        PlannerInput {
-            least: request(0),
-            most: request(INFINITE_ROUND_TRIP),
-            leadership: request(0).leadership_under(NodeId(1)),
-            unknown: Some(("eu".to_owned(), "ap".to_owned())),
+            Err(error) => SystemRow {
+                system,
+                fault: Some(error.to_string()),
+                fault_kind: Some(FaultKind::Unfit),
+                ..SystemRow::default()
+            },
         }
     }
 
-    fn told(gone: &[u64]) -> OutageTimes {
-        let gone: Vec<NodeId> = gone.iter().copied().map(NodeId).collect();
-        let row = input().row("majority".to_owned(), Ok(SystemSpec::Majority), &gone, None);
-        row.told.expect("a majority is safe")
-    }
-
-    #[test]
-    fn a_time_that_depends_on_an_unknown_distance_is_not_told() {
-        let every_day = told(&[]);
-        assert_eq!(every_day.commit, Some(70_000));
-        let waits: Vec<Option<u64>> = every_day.clients.iter().map(|wait| wait.write).collect();
-        // The votes of "eu" may reach "ap" before those of "us", depending on the unknown distance.
-        assert_eq!(waits, [Some(71_000), Some(70_500), None]);
-        // Only "eu" and "ap" remain, and the round-trip time between them is unknown.
-        let without_us = told(&[1, 2]);
-        assert!(without_us.writes && without_us.elections);
-        assert_eq!((without_us.commit, without_us.leader), (None, None));
-        assert!(without_us.clients.iter().all(|wait| wait.write.is_none()));
-        assert!(
-            input()
-                .plan()
-                .expect_err("a round-trip time is unknown")
-                .to_string()
-                .contains("between eu and ap")
-        );
+    fn invalid(text: &str, error: &SystemError) -> SystemRow {
+        let (kind, label) = match error {
+            SystemError::Syntax(_) => (FaultKind::Mistyped, ""),
+            _ if error.is_unsafe() => (FaultKind::Unsafe, "unsafe: "),
+            _ => (FaultKind::Unfit, ""),
+        };
+        SystemRow {
+            system: text.to_owned(),
+            fault: Some(format!("{label}{error}")),
+            fault_kind: Some(kind),
+            ..SystemRow::default()
+        }
     }
 }

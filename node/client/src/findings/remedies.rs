@@ -1,14 +1,22 @@
-//! The lines of `synod status` that say what to do about the faults in the verdict.
+//! The findings that say what to do about the faults in the verdict.
 
-use client::survey::availability::Availability;
-use client::survey::cluster_status::ClusterStatus;
 use control::recovery::restore_advice;
 use control::verdict::{AbsentMember, DISKS_FULL, KeyspaceVerdict, NO_REPLICA, Reason, State, Verdict};
 use settings::keyspace::DEFAULT;
 use status::Abstention;
 
-/// Returns the extra lines for the keyspaces and members in `verdict`.
-pub(super) fn summary(live: &ClusterStatus, now: &Availability, verdict: &Verdict) -> String {
+use super::{Finding, Level, Survey};
+use crate::survey::availability::Availability;
+use crate::survey::cluster_status::ClusterStatus;
+use crate::survey::verdict::absent;
+
+pub(super) const TITLE: &str = "What to do.";
+
+pub(super) fn find(survey: &Survey<'_>) -> Vec<Finding> {
+    let (live, now, verdict) = (survey.live, survey.now, survey.now.verdict());
+    if survey.verdict.is_err() {
+        return Vec::new();
+    }
     let keyspaces = verdict.keyspaces.iter().flat_map(|keyspace| {
         let lines = [for_closed(keyspace), for_mismatch(keyspace)].into_iter().flatten();
         let repairable = absent(keyspace).filter(|_| keyspace.cause.as_deref() != Some(NO_REPLICA));
@@ -17,11 +25,7 @@ pub(super) fn summary(live: &ClusterStatus, now: &Availability, verdict: &Verdic
     let members = verdict.keyspace(DEFAULT).into_iter().flat_map(absent);
     let down = members.filter_map(|member| for_down(live, now, verdict, member));
     let lines = keyspaces.chain(for_full_disks(verdict)).chain(down);
-    lines.fold(String::new(), |text, line| format!("{text}\n{line}"))
-}
-
-fn absent(keyspace: &KeyspaceVerdict) -> impl Iterator<Item = &AbsentMember> {
-    keyspace.absent.iter().flatten()
+    lines.map(|text| Finding::new(Level::Advice, TITLE, text)).collect()
 }
 
 /// Returns the remedy for a keyspace that has its quorum but rejects writes, or that has no replica.
@@ -123,15 +127,14 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::advice::Advice;
 
-    /// Returns the commands for a keyspace with these fields.
-    fn advise(mut fields: Value) -> Vec<Value> {
+    /// Returns the remedy for a keyspace with these fields.
+    fn advise(mut fields: Value) -> String {
         (fields["state"], fields["voting"]) = (json!("stopped"), json!([]));
         let keyspace: KeyspaceVerdict = serde_json::from_value(fields).expect("a verdict");
-        let text = for_closed(&keyspace).or_else(|| for_mismatch(&keyspace));
-        let advice = Advice::find_all(&text.unwrap_or_default());
-        Vec::from_iter(advice.iter().map(|advice| json!(advice)["command"].take()))
+        for_closed(&keyspace)
+            .or_else(|| for_mismatch(&keyspace))
+            .unwrap_or_default()
     }
 
     #[test]
@@ -144,20 +147,18 @@ mod tests {
             ("rolled_back", "synod keyspace delete a"),
             ("deleting", "synod keyspace undelete a"),
         ] {
-            assert_eq!(advise(json!({ "name": "a", "reason": reason }))[0], expected);
+            let text = advise(json!({ "name": "a", "reason": reason }));
+            assert!(text.contains(&format!(": {expected}")), "{text}");
         }
-        assert!(advise(json!({ "name": "default", "reason": "restoring" })).is_empty());
+        assert!(!advise(json!({ "name": "default", "reason": "restoring" })).contains("synod"));
         assert!(advise(json!({ "name": "a", "reason": "no_space", "cause": DISKS_FULL })).is_empty());
     }
 
     #[test]
     fn only_a_dispute_needs_a_trusted_replica() {
         let advise = |consistency| advise(json!({ "name": "a", "consistency": consistency }));
-        assert_eq!(
-            advise(json!({ "disputed": [1, 2] })),
-            ["synod keyspace compare a --trust NODE"]
-        );
-        assert_eq!(advise(json!({ "diverged": [1] })), ["synod keyspace compare a"]);
+        assert!(advise(json!({ "disputed": [1, 2] })).ends_with(": synod keyspace compare a --trust NODE"));
+        assert!(advise(json!({ "diverged": [1] })).ends_with(": synod keyspace compare a"));
         assert!(advise(json!({})).is_empty());
     }
 }

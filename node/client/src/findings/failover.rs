@@ -1,12 +1,12 @@
-//! The line of `synod status` that says how the loss of the leader's machine would be detected.
+//! The finding that says how the loss of the leader's machine would be detected.
 
 use std::collections::BTreeMap;
 
-use client::admin_http::keyspace_of;
-use client::survey::cluster_status::ClusterStatus;
-use client::survey::keyspaces::KeyspaceSummary;
 use quorum::{Member, NodeId};
 use status::{HostProbeState, NodeStatus, Role};
+
+use super::{Finding, Survey};
+use crate::survey::cluster_status::ClusterStatus;
 
 /// What the command knows about the host probes of a possible successor.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,7 +23,7 @@ impl Probes {
             Some(HostProbeState::Armed) => return Probes::Armed,
             Some(HostProbeState::Pending | HostProbeState::Other) | None => return Probes::Unknown,
             Some(HostProbeState::Blocked) => "TCP to its peer port is blocked from",
-            Some(HostProbeState::Intercepted) => "a proxy answers the host probes of",
+            Some(HostProbeState::Intercepted) => "a gateway or proxy answers the host probes of",
             Some(HostProbeState::Suspended) => "after a short outage, host probes are suspended on",
             Some(HostProbeState::NoDirectPath) => "there is no direct path to it from",
             Some(HostProbeState::Off) => "host probes are off on",
@@ -31,11 +31,13 @@ impl Probes {
     }
 }
 
-/// Returns the extra line, or nothing if there is no working leader, or nothing is known about a possible successor.
-pub(super) fn summary(live: &ClusterStatus, keyspaces: &[KeyspaceSummary]) -> String {
-    let keyspace = keyspace_of(&live.nodes[0].0).or((!keyspaces.is_empty()).then_some("default"));
+/// Finds nothing if there is no working leader, or nothing is known about a possible successor.
+pub(super) fn find(survey: &Survey<'_>) -> Vec<Finding> {
+    let keyspace = survey
+        .selected()
+        .or((!survey.keyspaces.is_empty()).then_some("default"));
     let scope = keyspace.map_or(String::new(), |name| format!(" of {name}"));
-    describe(live).map_or(String::new(), |text| format!("\nfailover{scope}: {text}"))
+    Vec::from_iter(describe(survey.live).map(|text| Finding::note("Failover.", format!("failover{scope}: {text}"))))
 }
 
 fn describe(live: &ClusterStatus) -> Option<String> {
@@ -171,7 +173,7 @@ mod tests {
     fn each_reason_names_its_nodes() {
         for (state, reason) in [
             (Some(Blocked), "TCP to its peer port is blocked from"),
-            (Some(Intercepted), "a proxy answers the host probes of"),
+            (Some(Intercepted), "a gateway or proxy answers the host probes of"),
             (Some(Suspended), "after a short outage, host probes are suspended on"),
             (Some(NoDirectPath), "there is no direct path to it from"),
             (Some(Off), "host probes are off on"),
@@ -231,8 +233,8 @@ mod tests {
     fn the_line_mentions_the_wait_for_a_lease() {
         let mut statuses = cluster(&[Some(Armed); 2]);
         statuses[0].reads.leases = true;
-        let expected = format!("\nfailover: host probes {LOSS}; the election waits for reads.lease to expire");
-        assert_eq!(summary(&live("n1:7480", &statuses), &[]), expected);
+        let expected = format!("host probes {LOSS}; the election waits for reads.lease to expire");
+        assert_eq!(line(&statuses), Some(expected));
     }
 
     #[test]
