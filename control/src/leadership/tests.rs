@@ -4,6 +4,10 @@ use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
+fn remote_reluctance() -> u32 {
+    base_reluctance(0, "eu", "us")
+}
+
 fn members() -> Vec<Member> {
     let member = |(node, region): (u64, &str)| Member {
         node: NodeId(node),
@@ -128,7 +132,7 @@ fn a_leader_with_a_full_disk_transfers_even_out_of_the_home_region() {
 #[test]
 fn successors_wait_only_for_a_home_region_with_another_possible_leader() {
     let mut members = members();
-    for (leader, home, expected) in [(1, "us", 0), (1, "eu", 0), (3, "", 0), (3, "eu", REMOTE_RELUCTANCE)] {
+    for (leader, home, expected) in [(1, "us", 0), (1, "eu", 0), (3, "", 0), (3, "eu", remote_reluctance())] {
         assert_eq!(
             Successors::of(NodeId(leader), &members, home, |_| 0).min_reluctance(),
             expected
@@ -137,7 +141,7 @@ fn successors_wait_only_for_a_home_region_with_another_possible_leader() {
     members[1].role = Role::Learner;
     assert_eq!(
         Successors::of(NodeId(1), &members, "us", |_| 0).min_reluctance(),
-        REMOTE_RELUCTANCE
+        remote_reluctance()
     );
 }
 
@@ -146,7 +150,7 @@ fn successors_do_not_wait_for_the_reluctance_that_all_of_them_have_configured() 
     let (mut members, configured) = (members(), |node: NodeId| if node.0 < 3 { 0 } else { 6 });
     assert_eq!(Successors::of(NodeId(1), &members, "", configured).min_reluctance(), 0);
     members[1].role = Role::Learner;
-    for (home, expected) in [("", 6), ("us", REMOTE_RELUCTANCE + 6)] {
+    for (home, expected) in [("", 6), ("us", remote_reluctance() + 6)] {
         let successors = Successors::of(NodeId(1), &members, home, configured);
         assert_eq!(successors.min_reluctance(), expected);
         assert_eq!(successors.min_reluctance_after_silence(NodeId(3)), expected);
