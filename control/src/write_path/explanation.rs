@@ -31,7 +31,7 @@ pub struct Explanation {
     pub slot: Option<u64>,
     /// The duration of the request.
     pub took_us: u64,
-    /// The duration that the usual round trips predict, with a well-placed leader.
+    /// The duration that the usual round trips predict. If the cause is a distant leader, with the earlier one.
     pub expected_us: u64,
     /// Why the write was slow; `None` if it was not.
     pub cause: Option<Cause>,
@@ -70,8 +70,6 @@ pub enum StageKind {
     Batching,
     /// From the proposal until the votes of a quorum have arrived.
     Quorum,
-    /// A relay holds the proposal.
-    Relay,
     /// A voter writes and syncs its journal.
     Fsync,
     /// The slot is chosen, and waits for earlier slots or for read leases.
@@ -92,7 +90,6 @@ impl StageKind {
             StageKind::Network => "network",
             StageKind::Batching => "batching",
             StageKind::Quorum => "quorum",
-            StageKind::Relay => "relay",
             StageKind::Fsync => "fsync",
             StageKind::Commit => "commit",
             StageKind::Apply => "apply",

@@ -49,6 +49,7 @@ use std::time::{Duration, Instant};
 
 use axum::Router;
 use storage::machine::{RequestLimits, Revision};
+use telemetry::Tracer;
 use tokio::sync::Notify;
 
 pub use client_ca_gate::{ClientCaGate, MissingCaError};
@@ -75,6 +76,7 @@ use engine::leases::LeaseHandle;
 use engine::metrics::ApiMetrics;
 use engine::requests::RequestHandle;
 use engine::slow_requests::{RequestTimer, SlowRequestLog};
+use engine::slow_writes::{LogWrites, WriteTimer};
 use engine::throttle::KeyspaceThrottle;
 use prometheus::Registry;
 use proto::etcdserverpb::ResponseHeader;
@@ -105,6 +107,10 @@ pub struct Api {
     share: KeyspaceThrottle,
     /// Logs slow calls.
     slow_requests: Option<Arc<SlowRequestLog>>,
+    /// Behind one pointer, because each call clones this struct.
+    writes: Option<Arc<LogWrites>>,
+    /// Exports the spans of calls; `None` if tracing is off.
+    tracer: Option<Tracer>,
     /// The number of slots that the node may lag behind and still be ready.
     ready_lag: u64,
     /// The other keyspaces, on which the node's readiness depends. Set only in the API of the `default` keyspace.
@@ -247,6 +253,8 @@ impl Api {
             token_life: DEFAULT_AUTH_TOKEN_TTL,
             share: KeyspaceThrottle::new(&Registry::new()),
             slow_requests: None,
+            writes: None,
+            tracer: None,
             ready_lag: u64::MAX,
             other_keyspaces: None,
             origins: Arc::new(AllowedOrigins::none()),
@@ -318,14 +326,28 @@ impl Api {
         self
     }
 
-    /// Enables logging of slow calls.
+    /// Enables the logging of slow reads, and the explanation of slow writes.
     #[must_use]
-    pub fn with_slow_requests(self, slow_requests: Arc<SlowRequestLog>) -> Api {
-        let slow_requests = Some(slow_requests);
-        Api { slow_requests, ..self }
+    pub fn with_slow_requests(self, reads: Arc<SlowRequestLog>, writes: LogWrites) -> Api {
+        Api {
+            slow_requests: Some(reads),
+            writes: Some(Arc::new(writes)),
+            ..self
+        }
     }
 
-    /// Starts timing a call with a request of `bytes` bytes.
+    /// Sets the tracer, if tracing is on.
+    #[must_use]
+    pub fn with_tracer(self, tracer: Option<Tracer>) -> Api {
+        Api { tracer, ..self }
+    }
+
+    /// Starts timing a write of `bytes` bytes.
+    pub(crate) fn write_timer(&self, method: &'static str, bytes: usize) -> WriteTimer<'_> {
+        WriteTimer::start(self.writes.as_deref(), self, method, bytes)
+    }
+
+    /// Starts timing a read with a request of `bytes` bytes.
     pub(crate) fn timer(&self, method: &'static str, bytes: usize) -> RequestTimer<'_> {
         RequestTimer::start(self.slow_requests.as_deref(), &self.inner.requests, self, method, bytes)
     }

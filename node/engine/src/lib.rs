@@ -22,7 +22,7 @@
 //! | [`capacity`] | checks the disk space of all members before bulk writes |
 //! | [`slow_node`] | detects that this node is much slower than its peers |
 //! | [`slow_writes`] | records the path of each write, and keeps the explanations of the slow ones |
-//! | [`slow_requests`], [`trace_parent`] | logs slow requests with a breakdown of their time, and their client's trace |
+//! | [`slow_requests`], [`trace_parent`] | logs slow reads with a breakdown of their time, and their client's trace |
 //! | [`usage`], [`client_connection`] | finds the keys that fill a keyspace, and the clients that load it |
 //! | [`metrics`] | all metrics except those of the transport |
 

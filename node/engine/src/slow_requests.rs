@@ -1,16 +1,8 @@
-//! Logs a warning about a slow request, with a breakdown of its time.
-//!
-//! A request measures its own stages. Commits, fsyncs and applies are shared by a whole batch of requests, so the
-//! driver records the slow ones for each log. The warning shows the longest commit, fsync and apply that finished
-//! during the request.
+//! Logs a warning about a slow read, with the duration of its stages. Writes have [their own](crate::slow_writes).
 
-use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use paxos::effect::Input;
-use paxos::{Slot, WriteId};
-use quorum::NodeId;
 use settings::Settings;
 use settings::keyspace::DEFAULT;
 use tracing::warn;
@@ -22,27 +14,7 @@ use crate::trace_parent::TraceParent;
 /// The minimum time between two warnings of one keyspace.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A step is recorded if it takes at least `threshold / RECORD_DIVISOR`.
-const RECORD_DIVISOR: u32 = 10;
-
-/// The number of slow steps that are kept.
-const MAX_STEPS: usize = 256;
-
-/// The maximum number of start times that are kept, separately for unfinished journal writes and for unapplied slots.
-const MAX_PENDING: usize = 4096;
-
-/// A step of the log that requests wait for.
-#[derive(Copy, Clone, Debug, PartialEq, Eq)]
-enum LogStep {
-    /// The time from proposing a slot until its quorum is complete. The given node cast the last vote.
-    Quorum(NodeId),
-    /// From submitting a write to the journal until its fsync.
-    Fsync,
-    /// From choosing a slot until it is applied.
-    Apply,
-}
-
-/// Records the slow steps of one log, and rate-limits its warnings.
+/// Rate-limits the warnings of one log.
 pub struct SlowRequestLog {
     keyspace: String,
     /// The duration from which a request is slow. Zero disables the warning.
@@ -52,15 +24,13 @@ pub struct SlowRequestLog {
 
 #[derive(Default)]
 struct SlowLogState {
-    /// The slow steps with their end times and durations, oldest first.
-    steps: VecDeque<(LogStep, Instant, Duration)>,
     warned: Option<Instant>,
     /// Slow requests since the last warning.
     suppressed: u64,
 }
 
 impl SlowRequestLog {
-    /// Creates the recorder for the log with these settings.
+    /// Creates the state for the log with these settings.
     #[must_use]
     pub fn new(settings: &Settings) -> SlowRequestLog {
         SlowRequestLog {
@@ -68,23 +38,6 @@ impl SlowRequestLog {
             threshold: settings.log.slow_request,
             state: Mutex::default(),
         }
-    }
-
-    /// Records the commit of a slot. `took` is the time since its proposal, and `last` is the node whose vote completed
-    /// the quorum.
-    pub(crate) fn record_quorum(&self, took: Duration, last: NodeId) {
-        self.record(LogStep::Quorum(last), took);
-    }
-
-    fn record(&self, step: LogStep, took: Duration) {
-        if self.threshold.is_zero() || took < self.threshold / RECORD_DIVISOR {
-            return;
-        }
-        let mut state = self.state.lock();
-        if state.steps.len() == MAX_STEPS {
-            state.steps.pop_front();
-        }
-        state.steps.push_back((step, Instant::now(), took));
     }
 }
 
@@ -98,66 +51,14 @@ impl SlowLogState {
         self.warned = Some(now);
         Some(std::mem::take(&mut self.suppressed))
     }
-
-    /// Returns the longest step of a kind that finished at or after `since`.
-    fn longest(&self, since: Instant, is_kind: impl Fn(LogStep) -> bool) -> Option<(LogStep, Duration)> {
-        let steps = self
-            .steps
-            .iter()
-            .filter(|(step, ended, _)| *ended >= since && is_kind(*step));
-        steps
-            .map(|(step, _, took)| (*step, *took))
-            .max_by_key(|(_, took)| *took)
-    }
-}
-
-/// The driver's measurement of fsyncs and applies.
-#[derive(Default)]
-pub struct StepTimer {
-    writes: VecDeque<(WriteId, Instant)>,
-    slots: VecDeque<(Slot, Instant)>,
-}
-
-impl StepTimer {
-    /// Records that the writes starting at `first` were submitted to the journal.
-    pub(crate) fn begin_write(&mut self, first: WriteId) {
-        if self.writes.len() < MAX_PENDING {
-            self.writes.push_back((first, Instant::now()));
-        }
-    }
-
-    /// Records that a slot was passed to the applier.
-    pub(crate) fn begin_apply(&mut self, slot: Slot) {
-        if self.slots.len() < MAX_PENDING {
-            self.slots.push_back((slot, Instant::now()));
-        }
-    }
-
-    /// Records the step that `input` completes, if any.
-    pub(crate) fn observe(&mut self, input: &Input, slow: &SlowRequestLog) {
-        let ended = match input {
-            Input::Persisted(write) => finish(&mut self.writes, *write).map(|took| (LogStep::Fsync, took)),
-            Input::Applied(slot) => finish(&mut self.slots, *slot).map(|took| (LogStep::Apply, took)),
-            _ => None,
-        };
-        if let Some((step, took)) = ended {
-            slow.record(step, took);
-        }
-    }
-}
-
-/// Removes all entries up to `last`, and returns the age of the oldest one.
-fn finish<T: Ord + Copy>(pending: &mut VecDeque<(T, Instant)>, last: T) -> Option<Duration> {
-    let done = pending.partition_point(|(id, _)| *id <= last);
-    pending.drain(..done).next().map(|(_, begun)| begun.elapsed())
 }
 
 /// The stages of a request, in their order.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum RequestStage {
-    /// The request waits for the write rate limit or for throttling.
+    /// The request waits for throttling.
     Queue,
-    /// The request waits for its write to be committed and applied, or for the read barrier of a linearizable read.
+    /// The request waits for the read barrier of a linearizable read.
     Consensus,
     /// The state is read.
     Read,
@@ -169,7 +70,7 @@ pub trait RequestUser: Sync {
     fn user(&self) -> Option<String>;
 }
 
-/// Measures one request. Dropping it logs a warning if the request was slow, even if its client has disconnected.
+/// Measures one read. Dropping it logs a warning if the read was slow, even if its client has disconnected.
 pub struct RequestTimer<'r> {
     slow: Option<&'r SlowRequestLog>,
     requests: &'r RequestHandle,
@@ -213,31 +114,19 @@ impl<'r> RequestTimer<'r> {
 
     fn warn(&self, slow: &SlowRequestLog, now: Instant) {
         let status = self.requests.status();
-        // With local reads, writes may be delayed on purpose by up to `write_within`, so that time does not count as
-        // slow.
+        // With local reads, a read may wait for a write that is delayed on purpose by up to `write_within`.
         if now - self.begun < slow.threshold + Duration::from_millis(status.reads.write_within_ms) {
             return;
         }
-        let mut state = slow.state.lock();
-        let Some(suppressed) = state.admit_warning(now) else {
+        let Some(suppressed) = slow.state.lock().admit_warning(now) else {
             return;
         };
-        let quorum = state.longest(self.begun, |step| matches!(step, LogStep::Quorum(_)));
-        let [fsync, apply] =
-            [LogStep::Fsync, LogStep::Apply].map(|kind| state.longest(self.begun, |step| step == kind));
-        drop(state);
 
         let read = self.stages[1].unwrap_or(now);
         let consensus = self.stages[0].unwrap_or(read);
-        let took = |step: Option<(LogStep, Duration)>| step.map(|(_, took)| took);
         let name = |node| status.member(node).map(|member| member.name.as_str());
-        let waited_for = match quorum {
-            Some((LogStep::Quorum(node), _)) => name(node),
-            _ => None,
-        };
         let remote_leader = status.leader.filter(|leader| *leader != status.node);
         let remote_leader = remote_leader.filter(|_| self.stages[0].is_some());
-        let forwarding = (read - consensus).saturating_sub(took(apply).unwrap_or_default());
         let connection = ClientConnection::current();
         let client_name = ClientName::of(self.user.user(), connection.as_ref());
         warn!(
@@ -252,11 +141,6 @@ impl<'r> RequestTimer<'r> {
             consensus_ms = millis(read - consensus),
             read_ms = self.stages[1].map(|read| millis(now - read)),
             forwarded_to = remote_leader.and_then(name),
-            forwarding_ms = remote_leader.map(|_| millis(forwarding)),
-            quorum_ms = took(quorum).map(millis),
-            waited_for,
-            fsync_ms = took(fsync).map(millis),
-            apply_ms = took(apply).map(millis),
             has_quorum = status.can_commit(),
             suppressed,
             "slow request"

@@ -11,6 +11,7 @@ use control::links::{FailedLink, find_unusable};
 use control::view::{ClusterView, LogView};
 use engine::current_state::StateHandle;
 use engine::requests::RequestHandle;
+use engine::slow_writes::SlowWrites;
 use parking_lot::Mutex;
 use paxos::ClusterId;
 use quorum::{Configuration, Member, NodeId};
@@ -56,6 +57,7 @@ pub(crate) struct ClusterLogs {
     pub(crate) announcements: Announcements,
     pub(crate) zone_reports: ZoneReports,
     pub(crate) tls_reports: TlsReports,
+    pub(crate) slow_writes: SlowWrites,
     pub(crate) vote_history: Arc<Mutex<VoteHistory>>,
 }
 

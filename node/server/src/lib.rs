@@ -42,6 +42,7 @@ mod serving_check;
 mod stop;
 mod superseded;
 mod waiting;
+mod write_timings;
 
 use std::sync::Arc;
 use std::time::Duration;

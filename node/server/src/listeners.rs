@@ -14,6 +14,7 @@ use prometheus::Registry;
 use settings::Settings;
 use storage::machine::RequestLimits;
 use storage::memory::{MemoryBudget, MemoryKind};
+use telemetry::Tracer;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tracing::{error, info};
@@ -25,7 +26,9 @@ use crate::admin::revocations::RevocationAdmin;
 use crate::bootstrap::BootstrapRoutes;
 use crate::certificates::loaded::CertificateSources;
 use crate::cluster_logs::ClusterLogs;
-use crate::directory::{AdminState, DrillRecord, Observer, OpenKeyspace, OtherKeyspaces, SettingsSurvey};
+use crate::directory::{
+    AdminState, DrillRecord, Observer, OpenKeyspace, OtherKeyspaces, SettingsSurvey, SlowWriteSurvey,
+};
 use crate::group::GroupHandles;
 use crate::http::{self, KeyspaceRouteSources};
 use crate::keyspaces::HostResolver;
@@ -115,6 +118,8 @@ pub(super) struct ServiceBuilder {
     pub(super) assessor: Arc<dyn ChangeAssessor>,
     pub(super) maintenance: Arc<MaintenanceManager>,
     pub(super) serving_check: Arc<ServingCheck>,
+    pub(super) slow_writes: Arc<SlowWriteSurvey>,
+    pub(super) tracer: Option<Tracer>,
 }
 
 impl ServiceBuilder {
@@ -364,7 +369,8 @@ impl ServiceBuilder {
         .with_max_reply_bytes(self.memory.max_reply_bytes)
         .with_request_memory(self.memory.requests.clone())
         .with_share(handles.throttle.clone())
-        .with_slow_requests(handles.slow_requests.clone())
+        .with_slow_requests(handles.slow_requests.clone(), handles.writes.clone())
+        .with_tracer(self.tracer.clone())
         .with_token_life(settings.timing.auth_token_ttl)
         .with_ready_lag(settings.limits.ready_lag)
         .with_other_keyspaces(others.as_ref().map(|others| Arc::new(others.directory.clone()) as _))
@@ -386,6 +392,7 @@ impl ServiceBuilder {
             etcd_version: settings.etcd_version,
             admin_token_file: settings.admin_token_file.clone(),
             caller: Some(self.logs.caller.clone()),
+            slow_writes: Some(self.slow_writes.clone()),
             commits: handles.consensus.commits(),
             backup: api::backup_page(api.clone(), settings.admin_token_file.is_some()),
             drill: DrillRecord::load(settings.data_dir.clone()),

@@ -19,8 +19,9 @@ use prometheus::Registry;
 use quorum::NodeId;
 use settings::Settings;
 use storage::memory::MemoryBudget;
+use telemetry::Tracer;
 use tokio::sync::{Semaphore, watch};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 use transport::wire::VersionRange;
 
 use crate::admin::assessor::ClusterAssessor;
@@ -32,7 +33,7 @@ use crate::certificates::loaded::CertificateSources;
 use crate::certificates::monitor::ExpiryMonitor;
 use crate::certificates::renewal::{self, CertificateContents};
 use crate::cluster_logs::ClusterLogs;
-use crate::directory::KeyspaceDirectory;
+use crate::directory::{KeyspaceDirectory, SlowWriteSurvey};
 use crate::group::{BackgroundPools, FrameRouter, Group, MAX_CONCURRENT_GOAL_CHANGES, NodeParts, disk};
 use crate::keyspaces::{KeyspaceRoster, KeyspaceSupervisor, ServingParts};
 use crate::listeners::{self, BoundPorts, ServiceBuilder};
@@ -71,6 +72,7 @@ pub(super) async fn serve(
     let logs = node.cluster_logs(&group);
     let (renewals, loaded) = node.spawn_certificate_tasks(&logs, &ports, certificates, start.bootstrap);
     node.spawn_removal_tasks(&logs);
+    tokio::spawn(crate::write_timings::run(logs.slow_writes.clone(), logs.caller.clone()));
     let services = node.service_builder(logs, &ports, renewals, loaded);
     node.run(group, roster, services, ports, start.on_ready, stop_signal)
         .await
@@ -114,13 +116,14 @@ impl Node {
         let (drain, drain_signals) = DrainHandle::new();
         let in_maintenance = watch::Sender::default();
         let api_memory = listeners::ApiMemory::new(&settings.limits, &memory);
+        let clock = Clock::with_drift(settings.clock_rate_ppm);
         let parts = NodeParts {
-            clock: Clock::with_drift(settings.clock_rate_ppm),
+            clock,
             memory,
             unmeasured_bytes: UnmeasuredBytes::default(),
             transport: transport.clone(),
             peers: NodePeers::default(),
-            slow_writes: SlowWrites::default(),
+            slow_writes: SlowWrites::new(clock),
             peer_versions: PeerVersions::load(&settings.data_dir),
             frame_router,
             pools: BackgroundPools::start()?,
@@ -134,7 +137,9 @@ impl Node {
             shut: drain_signals.shut.clone(),
             stopping,
         };
-        parts.peers.slow_node.start(&registry);
+        let slow_writes = parts.slow_writes.clone();
+        let on_pause = move |duration| slow_writes.record_pause(duration);
+        parts.peers.slow_node.start(&registry, on_pause);
         Ok(Node {
             settings,
             me,
@@ -176,6 +181,7 @@ impl Node {
             announcements: Announcements::default(),
             zone_reports: ZoneReports::default(),
             tls_reports: TlsReports::default(),
+            slow_writes: self.parts.slow_writes.clone(),
             vote_history: Arc::default(),
         }
     }
@@ -251,7 +257,11 @@ impl Node {
             MaintenanceMetrics::new(&self.registry),
         ));
         tokio::spawn(maintenance.clone().run());
+        // A platform may set the variables for all its programs, so a wrong one must not stop the node.
+        let tracer = Tracer::start(&self.settings, &self.parts.slow_writes);
+        let tracer = tracer.inspect_err(|error| error!(%error, "cannot start tracing, running without it"));
         ServiceBuilder {
+            tracer: tracer.unwrap_or(None),
             memory: self.api_memory.clone(),
             budget: self.parts.memory.clone(),
             recovery: self.parts.recovery.clone(),
@@ -262,6 +272,10 @@ impl Node {
             renewals,
             certificates,
             assessor: Arc::new(ClusterAssessor(logs.clone())),
+            slow_writes: Arc::new(SlowWriteSurvey::new(
+                self.parts.slow_writes.clone(),
+                logs.caller.clone(),
+            )),
             logs,
             maintenance,
         }

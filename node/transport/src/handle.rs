@@ -23,8 +23,8 @@ use super::{
     failure_watch::{FailureWatch, FailureWatchers},
     frames::Frame,
     generation::Generation,
-    host_probe::{HostMonitor, SharedSuspension},
-    link::PeerLink,
+    host_probe::{HostMonitor, ProbePort, SharedSuspension},
+    link::{PathMeasurement, PeerLink},
     metrics::TransportMetrics,
     quic,
     rejection::{LogRateLimiter, PeerRejection},
@@ -59,6 +59,7 @@ pub(super) struct SharedState {
     pub(super) log_limiter: LogRateLimiter,
     pub(super) failure_watchers: FailureWatchers,
     pub(super) host_suspension: SharedSuspension,
+    pub(super) probe_port: ProbePort,
     pub(super) detours: Detours,
     /// Changes whenever a connection to or from a peer is opened or replaced.
     pub(super) reconnections: watch::Sender<()>,
@@ -120,6 +121,7 @@ impl Transport {
             log_limiter: LogRateLimiter::default(),
             failure_watchers: FailureWatchers::default(),
             host_suspension: SharedSuspension::default(),
+            probe_port: ProbePort::default(),
             detours,
             reconnections: watch::Sender::default(),
             backlogs: broadcast::Sender::new(MAX_BACKLOG_REPORTS),
@@ -243,6 +245,11 @@ impl Transport {
     /// round trip, it does not grow when either node is slow.
     pub fn min_round_trip(&self, to: NodeId) -> Option<Duration> {
         self.shared.link(to)?.min_round_trip()
+    }
+
+    /// Measures the connection to a peer, or returns `None` if it is not connected.
+    pub fn measure_path(&self, to: NodeId) -> Option<PathMeasurement> {
+        self.shared.link(to)?.measure_path()
     }
 
     /// Returns the wire version of the connection to a peer, or `None` if it is not connected.

@@ -101,6 +101,7 @@ pub use error::{CredentialsError, InvalidSettingError, TransportError};
 pub use failure_watch::{FailureHint, FailureWatch, WatchedPeer};
 pub use handle::Transport;
 pub use identity::{Identity, IdentityError};
+pub use link::PathMeasurement;
 pub use settings::{CongestionControl, DetourMode, PeerAddress, QueueLimits, TransportSettings};
 pub use tls::{CertificateExpiry, Credentials};
 pub use validity::{NodeCertificate, RevokedNodes};

@@ -138,6 +138,17 @@ impl OutboundConnection {
     }
 }
 
+/// The present state of the connection to a peer.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub struct PathMeasurement {
+    /// The shortest of the latest round trips. It follows a slower path, but not single delays.
+    pub round_trip: Duration,
+    /// The packets that the connection has sent.
+    pub sent_packets: u64,
+    /// The packets that it has lost.
+    pub lost_packets: u64,
+}
+
 impl PeerLink {
     /// Creates the link to a peer at `configured`, or to a guest if there is no address.
     pub(super) fn new(node: NodeId, configured: Option<&str>, shared: &SharedState) -> Self {
@@ -271,6 +282,17 @@ impl PeerLink {
         let outbound = self.outbound.lock();
         let outbound = outbound.as_ref()?;
         Some(outbound.recent_round_trips.limit(outbound.connection.rtt()))
+    }
+
+    pub(super) fn measure_path(&self) -> Option<PathMeasurement> {
+        let outbound = self.outbound.lock();
+        let outbound = outbound.as_ref()?;
+        let path = outbound.connection.stats().path;
+        Some(PathMeasurement {
+            round_trip: outbound.recent_round_trips.shortest().min(path.rtt),
+            sent_packets: path.sent_packets,
+            lost_packets: path.lost_packets,
+        })
     }
 
     pub(super) fn outbound_connection(&self) -> Option<Connection> {

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use engine::metrics::ClientOperation;
-use engine::slow_requests::RequestStage;
 use engine::throttle::RequestCost;
 use quorum::NodeId;
 use storage::machine::auth::AuthChange;
@@ -24,7 +23,7 @@ pub(crate) trait ProposableCommand {
     /// The type of the reply.
     type Reply;
 
-    /// The command's name in log lines about slow requests.
+    /// The command's name in explanations of slow writes.
     const METHOD: &'static str;
 
     fn command(self) -> Command;
@@ -100,15 +99,14 @@ impl Api {
         let payload = self.request_budget.memory.charge(self.encode(&command), reservation)?;
         // Drop the command, so that a large request is in memory only once while it waits.
         drop(command);
-        let mut timer = self.timer(method, payload.len());
+        let mut timer = self.write_timer(method, payload.len());
         let turn = self.throttle(RequestCost::Write(payload.len()), timeout).await?;
-        timer.enter(RequestStage::Consensus);
         let forwarded = self.status().leader != Some(NodeId(self.inner.identity.member));
         let guard = self.inner.metrics.start_proposal(operation, forwarded);
         let answer = self
             .inner
             .requests
-            .propose_deferring_reads(payload, turn.remaining)
+            .propose_tracked::<true>(payload, turn.remaining, &mut timer.submission)
             .await;
         guard.finish(&answer);
         answer.map_err(|failure| from_proposal_failure(failure, &self.status()))
@@ -139,10 +137,13 @@ impl Api {
         self.check_space_for(&command, timeout).await?;
         let timeout = self.check_client_ca(timeout).await?;
         let payload = self.request_budget.memory.charge(self.encode(&command), None)?;
-        let mut timer = self.timer(method, payload.len());
-        timer.enter(RequestStage::Consensus);
-        match self.inner.requests.propose(payload, timeout).await {
-            Ok(applied) => Ok((applied, ())),
+        let mut timer = self.write_timer(method, payload.len());
+        let requests = &self.inner.requests;
+        match requests
+            .propose_tracked::<false>(payload, timeout, &mut timer.submission)
+            .await
+        {
+            Ok((applied, _)) => Ok((applied, ())),
             Err(failure) => Err(from_proposal_failure(failure, &self.status())),
         }
     }

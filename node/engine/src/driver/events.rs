@@ -11,9 +11,7 @@ impl Driver {
         let region = |node| configuration.member(node).map_or("", |member| member.region.as_str());
         let now = self.clock.now();
         self.metrics.record(&event, now, region);
-        if let Event::ChosenAt { proposed, last, .. } = &event {
-            self.slow_requests.record_quorum(now.since(*proposed), *last);
-        }
+        self.recorder.on_event(now, &event);
 
         match &event {
             // These are only measurements, which need neither a log line nor a new status.

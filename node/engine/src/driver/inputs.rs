@@ -36,6 +36,7 @@ impl Driver {
             if full_disk.is_some() && !self.update_pause(now, full_disk) {
                 self.reserve_usage.record_message(&envelope.message);
             }
+            self.recorder.on_received(now, &envelope);
             self.commit_notices.record_received(now, &envelope);
             self.replica.handle_input(now, Input::Receive(envelope));
         }

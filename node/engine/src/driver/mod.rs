@@ -71,7 +71,7 @@ use crate::leases::LeaseTable;
 use crate::memory::LogMemory;
 use crate::metrics::ConsensusMetrics;
 use crate::requests::PendingRequests;
-use crate::slow_requests::{SlowRequestLog, StepTimer};
+use crate::slow_writes::PathRecorder;
 use crate::snapshots::SnapshotManager;
 use crate::throttle::KeyspaceThrottle;
 
@@ -121,10 +121,8 @@ pub struct Driver {
     pub publisher: StatusPublisher,
     /// Counts the core's events.
     pub metrics: Arc<ConsensusMetrics>,
-    /// Records slow commits, fsyncs and applies.
-    pub slow_requests: Arc<SlowRequestLog>,
-    /// Measures the duration of fsyncs and applies.
-    pub step_timer: StepTimer,
+    /// Records when the messages of each slot were seen.
+    pub recorder: PathRecorder,
     /// Whether the log has exceeded the retention limit since the disk became nearly full.
     pub has_exceeded_retention: bool,
     /// Limits the writes while the node votes on its disk reserve.

@@ -20,10 +20,11 @@ impl Driver {
                 Output::Write(write) => writes.push(write),
                 // A3: a message that must wait for the disk is part of its `Write`, so this one can leave at once.
                 Output::Send(envelope) => {
+                    self.recorder.on_sent(now, &envelope);
                     let send = |envelope: &_| self.outbound.send(envelope);
                     self.commit_notices.send(now, me, envelope, send);
                 }
-                Output::Apply(entry) => self.queue_for_applier(entry),
+                Output::Apply(entry) => self.queue_for_applier(now, entry),
                 Output::Answer(id, outcome) => self.waiters.outcome(id, outcome),
                 Output::Question(question) => self.answer(&question),
                 Output::Load {
@@ -53,15 +54,17 @@ impl Driver {
             }
         }
 
+        self.recorder.on_writes(now, &writes);
+        self.recorder.flush();
         self.append_to_journal(writes)?;
         self.release_delayed(now)?;
         Ok(install)
     }
 
-    fn queue_for_applier(&mut self, entry: Entry) {
+    fn queue_for_applier(&mut self, now: Time, entry: Entry) {
         let me = self.publisher.settings.node;
         self.throttle.count_remote_writes(&entry.value, me);
-        self.step_timer.begin_apply(entry.slot);
+        self.recorder.on_chosen(now, &entry);
         self.leases.on_chosen(entry.slot);
         self.memory.record_applied(entry.value.size());
         self.applier.push(entry);
@@ -73,10 +76,9 @@ impl Driver {
         let on_reserve: &[Write] = if self.disk_on_reserve().is_some() { &writes } else { &[] };
         self.reserve_usage.record_writes(on_reserve);
 
-        let Some(first) = writes.first() else {
+        if writes.is_empty() {
             return Ok(());
-        };
-        self.step_timer.begin_write(first.id);
+        }
         self.metrics.record_proposals(&writes, self.replica.slots_in_flight());
         self.publisher.comparison.record_writes(&writes, self.alpha());
         self.journal.append(writes)?;

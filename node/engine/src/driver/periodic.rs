@@ -21,6 +21,7 @@ impl Driver {
         let settings = &self.publisher.settings;
         if settings.keyspace.is_none() {
             self.peers.send_reports(settings.reluctance, &nodes, &self.transport);
+            self.recorder.sample_node(now, &self.transport);
         }
 
         self.report_losses();
@@ -33,6 +34,9 @@ impl Driver {
         self.memory.record_log(core.log_bytes);
         self.reserve_usage.recount(core.chosen, core.flushed, disk);
         self.publish();
+
+        let leader = self.publisher.status.borrow().leader;
+        self.recorder.refresh(now, self.replica.configuration(), leader);
     }
 
     /// E14: tells the core the round trip to a peer, or that the peer does not respond.

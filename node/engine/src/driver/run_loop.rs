@@ -159,6 +159,7 @@ impl Driver {
         for request in batch.requests.drain(..) {
             // X6: the core cannot cancel a request that it has not seen, so such a request is dropped here.
             if !self.waiters.is_cancelled_write(&request) {
+                self.recorder.on_request(&request);
                 self.replica.handle_input(now, request);
             }
         }
@@ -192,8 +193,8 @@ impl Driver {
     fn process_internal_inputs(&mut self, now: Time, inputs: &mut Vec<Input>) -> Option<Slot> {
         let mut applied = None;
         for input in inputs.drain(..) {
-            self.step_timer.observe(&input, &self.slow_requests);
             match input {
+                Input::Receive(ref envelope) => self.recorder.on_received(now, envelope),
                 Input::Space(level) => self.publisher.core_space = level,
                 Input::Applied(slot) => {
                     let queued = self.applier.last_queued();

@@ -45,6 +45,7 @@ pub use error::RequestError;
 pub(crate) use readiness::decode_vote_check;
 use removals::RemovalRecorder;
 use request::{LeaderQuery, ProposeRequest, ReadBarrier, ReconfigureRequest};
+pub use submission::Submission;
 use submission::SubmitQueue;
 pub use transfer::TransferError;
 pub use waiters::{CoreResponse, PendingRequests};
@@ -151,23 +152,28 @@ impl RequestHandle {
     /// After [`RequestError::Refused`] the command was certainly not executed. After [`RequestError::Unknown`] or
     /// [`RequestError::Stopping`] it may have been.
     pub async fn propose(&self, command: Bytes, timeout: Duration) -> Result<CommandResult, RequestError> {
-        let request = ProposeRequest::<false>(command);
-        let (applied, _) = self.call(request, self.deadlines(timeout)).await?;
+        let (applied, _) = self.propose_tracked::<false>(command, timeout, &mut None).await?;
         Ok(applied)
     }
 
-    /// Like [`RequestHandle::propose`] for a validated command, but leaves reading the keys of the reply to the caller.
-    /// So a large reply does not delay the applier (X5).
+    /// Like [`RequestHandle::propose`], and fills in `submission` when the command is queued.
+    ///
+    /// With `DEFERS_READS`, the command must be validated, and reading the keys of the reply is left to the caller. So a
+    /// large reply does not delay the applier (X5).
     ///
     /// # Errors
     /// As [`RequestHandle::propose`].
-    pub async fn propose_deferring_reads(
+    pub async fn propose_tracked<const DEFERS_READS: bool>(
         &self,
         command: Bytes,
         timeout: Duration,
+        submission: &mut Option<Submission>,
     ) -> Result<(CommandResult, Option<Box<DeferredReads>>), RequestError> {
-        let request = ProposeRequest::<true>(command);
-        self.call(request, self.deadlines(timeout)).await
+        let deadlines = self.deadlines(timeout);
+        let waiter = self.submit(ProposeRequest::<DEFERS_READS>(command), deadlines).await?;
+        let (id, at) = (waiter.id, deadlines.begun);
+        *submission = Some(Submission { id, at });
+        submission::wait::<ProposeRequest<DEFERS_READS>>(waiter, deadlines).await
     }
 
     /// Waits until this node's state includes every write that was acknowledged before this call.

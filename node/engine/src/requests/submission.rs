@@ -72,9 +72,19 @@ impl SequenceNumbers {
     }
 }
 
+/// A command that is queued for the core.
+#[derive(Copy, Clone, Debug)]
+pub struct Submission {
+    /// Its sequence number.
+    pub id: RequestId,
+    /// When it was submitted.
+    pub at: Time,
+}
+
 /// The deadline of a request, expressed both on the core's clock and on tokio's clock for the waiting client.
 #[derive(Copy, Clone)]
 pub(super) struct RequestDeadlines {
+    pub(super) begun: Time,
     core: Time,
     client: Instant,
 }
@@ -82,8 +92,10 @@ pub(super) struct RequestDeadlines {
 impl RequestHandle {
     /// Returns the deadlines of a request that starts now.
     pub(super) fn deadlines(&self, timeout: Duration) -> RequestDeadlines {
+        let begun = self.shared.clock.now();
         RequestDeadlines {
-            core: self.shared.clock.now() + timeout,
+            begun,
+            core: begun + timeout,
             client: Instant::now() + timeout,
         }
     }
@@ -114,7 +126,7 @@ impl RequestHandle {
     }
 
     /// Queues a request for the core. If the core is being replaced, waits for the new one.
-    async fn submit<R: CoreRequest>(
+    pub(super) async fn submit<R: CoreRequest>(
         &self,
         request: R,
         deadlines: RequestDeadlines,
@@ -180,7 +192,10 @@ impl RequestHandle {
 }
 
 /// X2: waits for the response to a queued request. Without a response, its outcome is unknown.
-async fn wait<R: CoreRequest>(mut waiter: PendingRequest, until: RequestDeadlines) -> Result<R::Answer, RequestError> {
+pub(super) async fn wait<R: CoreRequest>(
+    mut waiter: PendingRequest,
+    until: RequestDeadlines,
+) -> Result<R::Answer, RequestError> {
     match timeout_at(until.client + DEADLINE_GRACE, waiter.answer()).await {
         Ok(Some(CoreResponse::Outcome(Outcome::Refused(refusal)))) => Err(RequestError::Refused(refusal)),
         Ok(Some(CoreResponse::Outcome(Outcome::Unknown(doubt)))) => Err(RequestError::Unknown(doubt)),

@@ -153,7 +153,7 @@ impl ReadDelegate for PendingRequests {
 
 /// A request's entry in the table of waiting requests. Dropping it cancels the request.
 pub(super) struct PendingRequest {
-    id: RequestId,
+    pub(super) id: RequestId,
     receiver: oneshot::Receiver<CoreResponse>,
     waiters: Arc<PendingRequests>,
     answered: bool,

@@ -37,6 +37,8 @@ use policy::Recovery;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the monitor's thread sleeps at once. Shorter pauses of the process may go unnoticed.
 const TIMER_INTERVAL: Duration = Duration::from_millis(40);
+/// A sleep that ends this late counts as a pause.
+const MIN_PAUSE: Duration = Duration::from_millis(15);
 /// How long a peer's report stays valid.
 const REPORT_TTL: Duration = Duration::from_millis(2500);
 
@@ -70,12 +72,13 @@ impl MonitorState {
 }
 
 impl SlowNodeMonitor {
-    /// Registers the metrics, and starts the thread that takes samples until the monitor is dropped.
-    pub fn start(&self, registry: &Registry) {
+    /// Registers the metrics, and starts the thread that takes samples until the monitor is dropped. It calls
+    /// `on_pause` when the process has not run for some time.
+    pub fn start(&self, registry: &Registry, on_pause: impl Fn(Duration) + Send + 'static) {
         self.0.lock().metrics = Some(SlowNodeMetrics::new(registry));
         let state = Arc::downgrade(&self.0);
         let thread = std::thread::Builder::new().name("delays".to_owned());
-        if let Err(error) = thread.spawn(move || take_samples(&state)) {
+        if let Err(error) = thread.spawn(move || take_samples(&state, on_pause)) {
             warn!(%error, "failed to start the delay monitor, this node keeps leadership even if it is slow");
         }
     }
@@ -199,15 +202,22 @@ impl SlowNodeMonitor {
 }
 
 /// The monitor's thread: measures how late its own timers are.
-fn take_samples(state: &Weak<Mutex<MonitorState>>) {
+fn take_samples(state: &Weak<Mutex<MonitorState>>, on_pause: impl Fn(Duration)) {
     let mut due = Instant::now();
+    let mut woken = due;
     loop {
         let (begun, mut slept) = (Instant::now(), Duration::ZERO);
         // A long pause yields a single sample.
         due = (due + SAMPLE_INTERVAL).max(begun + SAMPLE_INTERVAL / 2);
-        while slept.is_zero() || Instant::now() < due {
+        while slept.is_zero() || woken < due {
             std::thread::sleep(TIMER_INTERVAL);
             slept += TIMER_INTERVAL;
+
+            let previous = std::mem::replace(&mut woken, Instant::now());
+            let lateness = (woken - previous).saturating_sub(TIMER_INTERVAL);
+            if lateness >= MIN_PAUSE {
+                on_pause(lateness);
+            }
         }
         let Some(state) = state.upgrade() else { return };
         SlowNodeMonitor(state).record_sample(slept, begun.elapsed());

@@ -177,6 +177,7 @@ impl CallClient {
         let path = match &request {
             CallRequest::ArchiveRelay(request) => CallPath::Any(request.scope()),
             CallRequest::Recovery(RecoveryCall::Values { log, .. }) => CallPath::Any(FrameScope::Log(*log)),
+            CallRequest::WriteTimings(query) => CallPath::Any(FrameScope::Log(query.log)),
             // A record names its cluster.
             CallRequest::Recovery(RecoveryCall::Record) => CallPath::AnyGeneration,
             _ => CallPath::Any(FrameScope::Cluster),

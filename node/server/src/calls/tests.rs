@@ -115,6 +115,33 @@ fn the_call_about_settings_keeps_its_json() {
     check(Settings, json!("settings"), json!({"settings": report}));
 }
 
+/// Releases after 0.7.0 exchange this JSON.
+#[test]
+#[rustfmt::skip]
+fn the_call_about_slow_writes_keeps_its_json() {
+    let stage = json!({"kind": "fsync", "node": "n2", "to": null, "offset_us": 1, "duration_us": 2});
+    let voter = json!({"node": "n2", "is_expected": true, "completed_quorum": false, "offset_us": 1, "duration_us": 2,
+                       "stages": [stage]});
+    let write = json!({"age_ms": 9, "keyspace": "k", "method": "Put", "origin": "n1", "leader": "n1", "slot": 7,
+                       "took_us": 3, "expected_us": 1, "cause": {"kind": "disk", "node": "n2"}, "cause_us": 2,
+                       "stages": [stage], "voters": [voter]});
+
+    check(SlowWrites, json!("slow_writes"), json!({"slow_writes": [write]}));
+}
+
+/// Releases after 0.7.0 exchange this JSON.
+#[test]
+#[rustfmt::skip]
+fn the_call_about_timings_keeps_its_json() {
+    let link = json!({"at": 5, "peer": 2, "round_trip": 70, "sent_packets": 9, "lost_packets": 1});
+    let node = json!({"now": 9, "pauses": [{"start": 1, "end": 2}], "links": [link]});
+    let write = json!({"forward_received": 1, "proposal": {"at": 2, "from": 1, "bytes": 3, "recent_bytes": 4},
+                       "is_vote_written": true, "vote_sent": 3, "votes": [[2, 4]], "chosen": 5});
+
+    check_with(WriteTimings, json!({"write_timings": {"log": 7, "writes": [[1, 8], [2, null]]}}),
+               json!({"write_timings": {"node": node, "writes": [write]}}));
+}
+
 #[test]
 fn any_other_response_is_an_error_with_its_reason() {
     let error = |response: Value| HasRun::parse_response(decode(&response)).expect_err("another response");

@@ -7,6 +7,7 @@ use std::path::Path;
 use base::failure::{FatalError, during};
 use engine::driver::{CoreSender, MessageSender};
 use engine::guard::{keyspace_rejoin_instructions, rejoin_instructions};
+use engine::slow_writes::VoteRecorder;
 use paxos::effect::Input;
 use paxos::{Configurations, MemberId};
 use prometheus::Registry;
@@ -171,12 +172,16 @@ fn incarnation_mismatch(dir: &Path, expected: &Identity, error: &StoreError) -> 
 pub(super) fn hooks(
     me: MemberId,
     outbound: MessageSender,
+    votes: VoteRecorder,
     core: CoreSender,
     failed: mpsc::Sender<String>,
 ) -> WriterHooks {
     let itself = core.clone();
     WriterHooks {
-        release: Box::new(move |envelopes| outbound.release(me, envelopes, &itself)),
+        release: Box::new(move |envelopes| {
+            votes.on_released(&envelopes);
+            outbound.release(me, envelopes, &itself);
+        }),
         persisted: Box::new(move |write| core.send(Input::Persisted(write))),
         failed: Box::new(move |error| {
             // A full channel means that another failure is already being reported.

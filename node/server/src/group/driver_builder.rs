@@ -12,7 +12,7 @@ use engine::driver::{
 use engine::leases;
 use engine::memory::LogMemory;
 use engine::requests::PendingRequests;
-use engine::slow_requests::StepTimer;
+use engine::slow_writes::PathRecorder;
 use engine::snapshots::{SnapshotContext, SnapshotManager, SnapshotProgress};
 use paxos::effect::Input;
 use paxos::{DiskSpace, Replica};
@@ -144,8 +144,7 @@ impl<'a> DriverBuilder<'a> {
             vote_checks: VoteChecks::default(),
             publisher: self.status_publisher(progress, blocker),
             metrics: handles.consensus.clone(),
-            slow_requests: handles.slow_requests.clone(),
-            step_timer: StepTimer::default(),
+            recorder: PathRecorder::new(handles.writes.clone(), self.boot),
             has_exceeded_retention: false,
             reserve_usage: ReserveUsage::new(node.unmeasured_bytes.clone()),
             clock: node.clock,

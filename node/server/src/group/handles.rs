@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use api::AppliedState;
 use api::watch::{WatchHandle, WatchIntervals};
-use base::clock::Clock;
 use engine::backup::BackupProgress;
 use engine::comparison::LogComparison;
 use engine::current_state::StateHandle;
@@ -13,6 +12,7 @@ use engine::leases::{LeaseClient, LeaseHandle, LeaseTable};
 use engine::metrics::{ConsensusMetrics, LeaseMetrics};
 use engine::requests::{self, RequestHandle};
 use engine::slow_requests::SlowRequestLog;
+use engine::slow_writes::LogWrites;
 use engine::throttle::KeyspaceThrottle;
 use prometheus::Registry;
 use settings::Settings;
@@ -20,6 +20,7 @@ use status::BackupStatus;
 use tokio::sync::{mpsc, watch};
 
 use super::gc::GcProgress;
+use super::node_parts::NodeParts;
 use super::options;
 use super::state::LocalState;
 
@@ -31,8 +32,10 @@ pub struct GroupHandles {
     pub requests: RequestHandle,
     /// Throttles and rate-limits client requests.
     pub throttle: KeyspaceThrottle,
-    /// Logs slow requests.
+    /// Logs slow reads.
     pub slow_requests: Arc<SlowRequestLog>,
+    /// Has slow writes explained.
+    pub writes: LogWrites,
     /// Reads the applied state.
     pub state: Arc<dyn AppliedState>,
     /// The client leases.
@@ -57,19 +60,18 @@ pub struct GroupHandles {
 }
 
 impl GroupHandles {
-    /// Creates the handles of a log that has `members` members. `shut` becomes true when clients must disconnect, and a
-    /// message to `failed` stops the node. Must be called within the tokio runtime.
+    /// Creates the handles of a log that has `members` members. A message to `failed` stops the node. Must be called
+    /// within the tokio runtime.
     #[must_use]
     pub fn new(
         settings: &Settings,
-        clock: Clock,
+        node: &NodeParts,
         members: usize,
-        shut: watch::Receiver<bool>,
         failed: mpsc::Sender<String>,
         comparison: Arc<LogComparison>,
         registry: &Registry,
     ) -> GroupHandles {
-        let status = options::fixed_status(settings);
+        let (clock, status) = (node.clock, options::fixed_status(settings));
         let (requests, _inbox) = requests::open(clock, settings.limits.max_waiting_requests, status);
         let known = requests.clone();
         let has_peers = move || match known.status().configurations.last() {
@@ -95,11 +97,12 @@ impl GroupHandles {
             table: Arc::new(LeaseTable::new(clock, drift, none, metrics.clone())),
             client: LeaseClient::open(requests.clone(), settings.timing.request_timeout, metrics),
             min_ttl: settings::min_lease_ttl(settings.timing.election_timeout),
-            stopping: shut,
+            stopping: node.shut.clone(),
         };
         leases.table.set_status_source(requests.clone());
         GroupHandles {
             backup: Arc::new(BackupProgress::new(initial_backup_status(settings))),
+            writes: node.slow_writes.add_log(settings, requests.clone()),
             requests,
             throttle: KeyspaceThrottle::new(registry),
             slow_requests: Arc::new(SlowRequestLog::new(settings)),

@@ -11,6 +11,7 @@ use engine::driver::{CoreSender, MessageSender};
 use engine::guard::JournalErrorHandler;
 use engine::metrics::ScrubMetrics;
 use engine::scrub::{self, ScrubContext, ScrubProgress};
+use engine::slow_writes::VoteRecorder;
 use paxos::{ClusterId, Configurations, DiskSpace, MemberId};
 use prometheus::Registry;
 use settings::Settings;
@@ -60,7 +61,8 @@ impl Group {
         // If a damaged state made the previous process exit, count that fault again in this process, because Prometheus
         // may never have scraped the previous process's counter.
         let was_damaged = Store::try_is_state_marked_damaged(&settings.data_dir);
-        let store = open(disk::hooks(me, outbound, core.clone(), failed.clone()))?;
+        let votes = VoteRecorder::new(node.slow_writes.clone());
+        let store = open(disk::hooks(me, outbound, votes, core.clone(), failed.clone()))?;
         // The error of opening the store comes first, because it says what to do.
         let was_damaged = was_damaged.map_err(during("cannot read the data directory"))?;
         let comparison = LogComparison::load(&settings).map_err(during("cannot read comparison.json"))?;
@@ -68,16 +70,7 @@ impl Group {
         let threads = RunThreads::reserve()?;
         let newest = store.recovered.configurations.as_ref().map(Configurations::newest);
         let members = newest.unwrap_or(&settings.genesis).members().len();
-        let shut = node.shut.clone();
-        let handles = GroupHandles::new(
-            &settings,
-            node.clock,
-            members,
-            shut,
-            failed.clone(),
-            comparison,
-            registry,
-        );
+        let handles = GroupHandles::new(&settings, &node, members, failed.clone(), comparison, registry);
         if settings.limits.fair_scheduling {
             node.peers.shares.join(settings.cluster_id(), &handles.throttle);
         }

@@ -58,6 +58,12 @@ impl RecentRoundTrips {
         self.oldest = (self.oldest + 1) % SAMPLES;
     }
 
+    /// Returns the shortest recent sample.
+    pub(crate) fn shortest(&self) -> Duration {
+        let samples = self.samples.iter().map(|sample| sample.load(Ordering::Relaxed));
+        Duration::from_micros(samples.fold(u64::MAX, u64::min))
+    }
+
     /// Returns the `smoothed` round trip, or the longest recent sample if that is shorter. Samples include the peer's
     /// acknowledgement delay, so on a steady path the result is `smoothed`.
     pub(crate) fn limit(&self, smoothed: Duration) -> Duration {

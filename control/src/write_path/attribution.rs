@@ -1,0 +1,113 @@
+//! Sums the excess time of a write by cause, and selects the cause to name. Times are in microseconds.
+
+use std::collections::BTreeMap;
+
+use quorum::NodeId;
+
+use super::cause::Cause;
+use super::evidence::Evidence;
+
+/// The rate at which a healthy link, disk or applier handles batches at least.
+const BYTES_PER_MICROSECOND: u64 = 20;
+/// A batch of this size needs several round trips on a link that has been idle.
+const LARGE_BATCH_BYTES: u64 = 64 << 10;
+
+/// Excess time by cause.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Attribution(BTreeMap<Cause, u64>);
+
+impl Attribution {
+    pub(super) fn add(&mut self, cause: Cause, time: u64) {
+        if time > 0 {
+            let sum = self.0.entry(cause).or_default();
+            *sum = sum.saturating_add(time);
+        }
+    }
+
+    pub(super) fn merge(&mut self, other: &Attribution) {
+        self.add_scaled(other, other.total());
+    }
+
+    /// Adds `time`, divided among the causes as in `other`.
+    pub(super) fn add_scaled(&mut self, other: &Attribution, time: u64) {
+        let total = other.total();
+        if total == 0 {
+            self.add(Cause::Unknown, time);
+        }
+        for (cause, part) in &other.0 {
+            self.add(cause.clone(), scale(*part, time, total));
+        }
+    }
+
+    /// Removes up to `time` that has no known cause.
+    pub(super) fn excuse(&mut self, time: u64) {
+        let unknown = self.0.remove(&Cause::Unknown).unwrap_or(0);
+        self.add(Cause::Unknown, unknown.saturating_sub(time));
+    }
+
+    pub(super) fn total(&self) -> u64 {
+        self.0.values().copied().fold(0, u64::saturating_add)
+    }
+
+    /// Returns the largest cause of the kind that has at least half of the time. Causes are summed by kind first,
+    /// because one fault can affect all links of a node.
+    pub(super) fn select(&self) -> (Cause, u64) {
+        let of_kind = |kind: &'static str| self.0.iter().filter(move |(cause, _)| cause.kind() == kind);
+        let sum = |kind| of_kind(kind).map(|(_, time)| *time).fold(0, u64::saturating_add);
+        let total = self.total();
+        let main = self
+            .0
+            .keys()
+            .map(Cause::kind)
+            .find(|&kind| sum(kind) >= total.div_ceil(2));
+        match main.and_then(|kind| of_kind(kind).max_by_key(|(_, time)| **time)) {
+            Some((cause, time)) => (cause.clone(), *time),
+            None => (Cause::Unknown, total),
+        }
+    }
+}
+
+/// Returns `value · over / under`, for a `value` of at most `under`.
+pub(super) fn scale(value: u64, over: u64, under: u64) -> u64 {
+    let scaled = u128::from(value) * u128::from(over) / u128::from(under.max(1));
+    u64::try_from(scaled).unwrap_or(over)
+}
+
+/// The effect of the amount of data on a write.
+pub(super) struct Load {
+    /// The time that a healthy link, disk or applier may need for this batch and those just before it.
+    pub(super) time: u64,
+    pub(super) is_large_batch: bool,
+    pub(super) cause: Cause,
+}
+
+impl Evidence<'_> {
+    /// Returns the load that `node` had when it saw the proposal.
+    pub(super) fn load(&self, node: NodeId) -> Load {
+        let proposal = self.record(node).and_then(|record| record.proposal);
+        let (bytes, recent_bytes) = proposal.map_or((0, 0), |proposal| (proposal.bytes, proposal.recent_bytes));
+        let cause = if self.request.bytes >= LARGE_BATCH_BYTES {
+            Cause::LargeValue
+        } else {
+            Cause::Queueing { node: self.name(node) }
+        };
+        Load {
+            time: recent_bytes / BYTES_PER_MICROSECOND,
+            is_large_batch: bytes >= LARGE_BATCH_BYTES,
+            cause,
+        }
+    }
+
+    /// Attributes the `duration` before `end` at `node` to its pauses, then to its load, and the rest to `cause`.
+    pub(super) fn attribute_local(&self, node: NodeId, end: u64, duration: u64, cause: Cause) -> Attribution {
+        let paused = self.paused(node, end, duration);
+        let load = self.load(node);
+        let loaded = load.time.min(duration - paused);
+
+        let mut attribution = Attribution::default();
+        attribution.add(Cause::Paused { node: self.name(node) }, paused);
+        attribution.add(load.cause, loaded);
+        attribution.add(cause, duration - paused - loaded);
+        attribution
+    }
+}

@@ -1,0 +1,91 @@
+//! The node's pauses, and the round trips and losses of its links.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use control::write_path::{LinkSample, NodeRecord, Pause, UsualRoundTrips};
+use paxos::Time;
+use quorum::NodeId;
+use transport::Transport;
+
+use super::marks::{MAX_AGE, as_micros, micros};
+
+/// How often the links are measured.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// For how long measurements are kept.
+const MAX_SAMPLE_AGE: Duration = Duration::from_secs(12);
+/// The number of pauses that are kept at most.
+const MAX_PAUSES: usize = 128;
+
+/// The recent conditions at this node.
+#[derive(Default)]
+pub(super) struct Conditions {
+    pub(super) round_trips: UsualRoundTrips,
+    pauses: VecDeque<Pause>,
+    samples: VecDeque<LinkSample>,
+    /// The numbers of sent and lost packets of each link at the last sample.
+    counts: BTreeMap<NodeId, (u64, u64)>,
+    sampled_at: Option<Time>,
+}
+
+impl Conditions {
+    pub(super) fn record_pause(&mut self, now: Time, duration: Duration) {
+        if self.pauses.len() == MAX_PAUSES {
+            self.pauses.pop_front();
+        }
+        let (start, end) = (micros(now.before(duration)), micros(now));
+        self.pauses.push_back(Pause { start, end });
+    }
+
+    /// Measures the links of the node `me`, if that is due.
+    pub(super) fn sample(&mut self, now: Time, me: NodeId, transport: &Transport) {
+        if self.sampled_at.is_some_and(|at| now < at + SAMPLE_INTERVAL) {
+            return;
+        }
+        self.sampled_at = Some(now);
+        self.pauses.retain(|pause| pause.end >= micros(now.before(MAX_AGE)));
+        self.samples
+            .retain(|sample| sample.at >= micros(now.before(MAX_SAMPLE_AGE)));
+
+        // A link that has just lost its connection reports zero.
+        let links = transport.links();
+        let measured = links.iter().filter_map(|link| {
+            let round_trip = link.round_trip.filter(|round_trip| !round_trip.is_zero())?;
+            Some((link.from, link.to, as_micros(round_trip)))
+        });
+        self.round_trips.record(micros(now), measured);
+
+        let earlier = std::mem::take(&mut self.counts);
+        for peer in links.iter().filter(|link| link.from == me).map(|link| link.to) {
+            let Some(path) = transport.measure_path(peer) else {
+                continue;
+            };
+            self.counts.insert(peer, (path.sent_packets, path.lost_packets));
+
+            // A new connection counts from zero.
+            let before = earlier.get(&peer).filter(|(sent, _)| *sent <= path.sent_packets);
+            let (sent, lost) = before.copied().unwrap_or_default();
+            self.samples.push_back(LinkSample {
+                at: micros(now),
+                peer,
+                round_trip: as_micros(path.round_trip),
+                sent_packets: path.sent_packets - sent,
+                lost_packets: path.lost_packets.saturating_sub(lost),
+            });
+        }
+    }
+
+    /// Returns the pauses, and the samples of the links to the selected peers.
+    pub(super) fn to_record(&self, now: Time, is_selected: impl Fn(NodeId) -> bool) -> NodeRecord {
+        NodeRecord {
+            now: micros(now),
+            pauses: self.pauses.iter().copied().collect(),
+            links: self
+                .samples
+                .iter()
+                .filter(|sample| is_selected(sample.peer))
+                .copied()
+                .collect(),
+        }
+    }
+}
