@@ -28,14 +28,13 @@ async fn write_until_logged(cluster: &Cluster, member: &Member, wanted: impl Fn(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_request_is_logged_with_the_node_and_the_disk_that_it_waited_for() {
+async fn a_slow_write_is_logged_with_the_disk_that_it_waited_for() {
     let mut cluster = Cluster::prepare_with(2, "majority", &[], &format!("{JSON_LOG}slow_request = \"200ms\"\n"));
     cluster.members[1].arguments = ["--set", "sync_delay=250ms"].map(str::to_owned).into();
     cluster.bootstrap().await;
     move_leader(&cluster, 1).await;
-    let is_delayed = |event: &Value, field: &str| event[field].as_u64() >= Some(250);
 
-    let waited = |event: &Value| event["waited_for"] == "n2" && is_delayed(event, "quorum_ms");
+    let waited = |event: &Value| event["cause"] == "slow disk at n2" && event["level"] == "WARN";
     let at_leader = write_until_logged(&cluster, &cluster.members[0], waited).await;
     assert_eq!(
         (&at_leader["keyspace"], &at_leader["method"]),
@@ -43,7 +42,8 @@ async fn a_slow_request_is_logged_with_the_node_and_the_disk_that_it_waited_for(
     );
     assert!(at_leader["request_bytes"].as_u64() >= Some(15), "{at_leader}");
     assert_eq!(at_leader.get("traceparent"), None);
-    let forwarded = |event: &Value| event["forwarded_to"] == "n1" && is_delayed(event, "fsync_ms");
+    assert_eq!(at_leader["completed_by"], "n2");
+    let forwarded = |event: &Value| waited(event) && event["stages"].to_string().contains("n2->n1 network");
     write_until_logged(&cluster, &cluster.members[1], forwarded).await;
     assert!(
         cluster
