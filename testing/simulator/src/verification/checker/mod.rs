@@ -16,6 +16,7 @@ pub(crate) mod chosen_stays;
 pub(crate) mod claims;
 pub(crate) mod client_lease;
 pub(crate) mod configurations;
+pub(crate) mod down_voters;
 pub(crate) mod evidence;
 pub(crate) mod exactly_once;
 pub(crate) mod goals;
@@ -134,6 +135,8 @@ counted! {
         ShrinksSensibly = "M16 shrinking keeps a majority's tolerance",
         /// M17: the loss of a node, zone or region becomes fatal for a log only if a command has said so.
         RiskAnnounced = "M17 every new risk is announced",
+        /// M20: with the voters that are down, a log survives less after a change only if a command has said so.
+        PresentRiskAnnounced = "M20 risks count the voters that are down",
         /// M11: no put is admitted while members keep voting on their disk reserves.
         ReserveKept = "M11 no put uses a disk reserve",
         /// R11: a recovery from some disks has every chosen value that its verdict promises.

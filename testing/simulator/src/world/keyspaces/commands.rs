@@ -198,6 +198,7 @@ impl MultiLogCluster {
         });
         let assessment = assess(&polled, change);
         let Err(refusal) = assessment.admit(ACCEPTED_RISKS) else {
+            self.check_down_voters(view, command.log, change, &assessment)?;
             self.announce_risks(&assessment);
             return Ok(true);
         };
@@ -215,6 +216,7 @@ impl MultiLogCluster {
             return Ok(false);
         }
         self.tally.coverage.hit(CoveragePoint::RiskAccepted);
+        self.check_down_voters(view, command.log, change, &assessment)?;
         self.announce_risks(&assessment);
         for (log, record) in self.records.iter_mut().enumerate() {
             record.is_sacrificed |= refusal.findings.iter().any(|finding| finding.log == keyspace_name(log));

@@ -46,6 +46,7 @@ use test_common::random::{Random, RandomStream};
 use crate::node_index::NodeIndex;
 use crate::plan::keyspaces::{ControlFeature, ControlPlan};
 use crate::plan::swarm::Plan;
+use crate::verification::checker::down_voters::AdmittedChange;
 use crate::verification::checker::keyspaces::KeyspaceMembershipChecker;
 use crate::verification::checker::placement::PlacementChecker;
 use crate::verification::checker::{CheckResult, Violation};
@@ -94,6 +95,8 @@ pub(crate) struct MultiLogCluster {
     logs: Vec<Cluster>,
     records: Vec<LogRecord>,
     risk_oracles: Vec<RiskOracle>,
+    /// The keyspaces whose leaders carry out exactly one change, which was admitted while voters were down.
+    followed_changes: BTreeMap<usize, AdmittedChange>,
     /// The logs for which a placement was requested without a known outcome, so that it may still be chosen.
     unresolved_placements: BTreeSet<usize>,
     machines: Vec<Machine>,
@@ -135,6 +138,7 @@ impl MultiLogCluster {
             logs: logs.clone().map(cluster).collect(),
             records: logs.clone().map(|_| LogRecord::default()).collect(),
             unresolved_placements: BTreeSet::new(),
+            followed_changes: BTreeMap::new(),
             risk_oracles: logs.clone().map(risk_oracle).collect(),
             machines: (0..plan.nodes()).map(machine).collect(),
             operations: BTreeMap::new(),

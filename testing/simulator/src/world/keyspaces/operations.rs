@@ -221,7 +221,7 @@ impl MultiLogCluster {
         let decision = match operation {
             Operation::Admin { command, is_forced } => self.decide_command(actor, view, command, *is_forced),
             Operation::Join(joiner) => self.decide_join(view, host, *joiner),
-            Operation::Promote(learner) => Ok(self.decide_promotion(view, *learner)),
+            Operation::Promote(learner) => self.decide_promotion(view, *learner),
             Operation::RequestPermit(holder) => self.decide_permit(view, *holder),
             Operation::ReturnPermit(holder) => Ok(self.decide_permit_return(view, *holder)),
         };

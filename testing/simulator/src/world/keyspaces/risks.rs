@@ -1,5 +1,7 @@
 //! M17: no log gets a new fatal failure unless the administrator was told. M16: no keyspace shrinks to sizes that one
-//! node stops, if majorities would do better.
+//! node stops, if majorities would do better. M20: the same as M17, with the voters that are down.
+
+use std::collections::BTreeSet;
 
 use control::assessment::{Assessment, Change, Reconfiguration, assess};
 use control::view::{ClusterView, LogView};
@@ -10,6 +12,7 @@ use test_common::fatal_failures::{Domain, Effect, fatal_failures};
 use super::commands::CommandKind;
 use super::operations::Operation;
 use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
+use crate::verification::checker::down_voters::AdmittedChange;
 use crate::verification::checker::{CheckResult, Property, Violation, ensure};
 use crate::verification::coverage::CoveragePoint;
 
@@ -17,16 +20,56 @@ impl MultiLogCluster {
     /// Records the risks that a command reports when it is admitted: those that were accepted, and its warnings.
     pub(super) fn announce_risks(&mut self, assessment: &Assessment) {
         for (log, oracle) in self.risk_oracles.iter_mut().enumerate() {
-            let findings = assessment.findings.iter();
-            let own = findings.filter(|finding| finding.log == keyspace_name(log));
-            let warnings = assessment.warnings.iter();
-            let warned = warnings
-                .filter(|it| it.log == keyspace_name(log))
-                .filter_map(|it| it.risk);
-            for risk in own.filter_map(|finding| finding.risk()).chain(warned) {
-                oracle.announce(risk.name());
+            for risk in named_risks(assessment, log) {
+                oracle.announce(risk);
             }
         }
+    }
+
+    /// M20: checks an admitted change of the log `changed`. A requested configuration is checked at once, and those
+    /// with which the leaders of keyspaces carry out the change when they are chosen.
+    pub(super) fn check_down_voters(
+        &mut self,
+        view: &ClusterView,
+        changed: usize,
+        change: &Change,
+        assessment: &Assessment,
+    ) -> CheckResult {
+        let next = match change {
+            Change::Reconfigure(Reconfiguration { next, .. }) | Change::Promote { next, .. } => Some(next),
+            _ => None,
+        };
+        let present = view.log(keyspace_name(changed)).and_then(LogView::newest);
+        let mut replaced = BTreeSet::new();
+        if let (Some(present), Some(next)) = (present, next) {
+            let is_kept = |member: &&Member| present.index_of(member.node, member.incarnation).is_some();
+            replaced.extend(next.members().iter().filter(|it| !is_kept(it)).map(|it| it.node));
+        }
+
+        for log in (0..self.logs.len()).filter(|log| changed == DEFAULT_LOG || *log == changed) {
+            self.followed_changes.remove(&log);
+            let Some(own) = view.log(keyspace_name(log)) else {
+                continue;
+            };
+
+            let mut announced = named_risks(assessment, log);
+            if own.goal.as_ref().is_some_and(|goal| goal.survive == Survive::Zone) {
+                announced.push("one-region");
+            }
+            let Some(admitted) = AdmittedChange::new(own, replaced.clone(), announced) else {
+                continue;
+            };
+
+            // Under a goal, and after an unfinished command, a chosen configuration may have another cause.
+            let has_goal = own.goal.is_some() || matches!(change, Change::SetGoal { .. });
+            let is_current = own.newest() == Some(self.logs[log].ledger().newest());
+            if let Some(next) = next.filter(|_| log == changed) {
+                self.logs[log].filter(admitted.check(next))?;
+            } else if !has_goal && is_current && self.has_executed_commands(log) {
+                self.followed_changes.insert(log, admitted);
+            }
+        }
+        Ok(())
     }
 
     /// Records what `synod keyspace goal --none` prints: the warnings of a change that only ends the goal.
@@ -63,6 +106,9 @@ impl MultiLogCluster {
                 property: Property::RiskAnnounced,
                 detail: format!("in {}, {risk}", keyspace_name(log)),
             }))?;
+            if let Some(admitted) = self.followed_changes.get(&log) {
+                cluster.filter(admitted.check(chosen))?;
+            }
         }
 
         if !oracle.is_settled() && self.has_executed_commands(log) {
@@ -95,6 +141,14 @@ impl MultiLogCluster {
             && own.newest().members().iter().all(has_role)
             && self.is_at_target(log)
     }
+}
+
+/// Returns the risks that a command reports for a log: those that were accepted, and its warnings.
+fn named_risks(assessment: &Assessment, log: usize) -> Vec<&'static str> {
+    let findings = assessment.findings.iter().filter(|it| it.log == keyspace_name(log));
+    let warnings = assessment.warnings.iter().filter(|it| it.log == keyspace_name(log));
+    let risks = (findings.filter_map(|it| it.risk())).chain(warnings.filter_map(|it| it.risk));
+    risks.map(|risk| risk.name()).collect()
 }
 
 /// M16: checks a step with which a keyspace without a goal follows the cluster.

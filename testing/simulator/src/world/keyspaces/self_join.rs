@@ -1,5 +1,6 @@
 //! Executes the decisions of [`control::join`]: nodes with empty disks join, and new members promote themselves.
 
+use control::assessment::{Assessment, Change};
 use control::join::{JoinRequest, PromotionPlan, admit, is_promoted, promote, target_role};
 use control::permits::may_hold;
 use control::view::ClusterView;
@@ -78,14 +79,24 @@ impl MultiLogCluster {
         )))
     }
 
-    pub(super) fn decide_promotion(&mut self, view: &ClusterView, learner: NodeIndex) -> Option<(usize, LogRequest)> {
+    pub(super) fn decide_promotion(&mut self, view: &ClusterView, learner: NodeIndex) -> Decision {
         let role = target_role(&self.plan.configuration, learner.node());
-        let Some(next) = promote(view, self.logs[DEFAULT_LOG].id(learner), role).ok()? else {
-            self.machines[learner.index()].is_promotion_due = false;
-            return None;
+        let Ok(decision) = promote(view, self.logs[DEFAULT_LOG].id(learner), role) else {
+            return Ok(None);
         };
+        let Some(next) = decision else {
+            self.machines[learner.index()].is_promotion_due = false;
+            return Ok(None);
+        };
+
+        // Nobody reads the warnings of a promotion.
+        let change = Change::Promote {
+            node: learner.node(),
+            next: next.clone(),
+        };
+        self.check_down_voters(view, DEFAULT_LOG, &change, &Assessment::default())?;
         self.tally.coverage.hit(CoveragePoint::SelfPromoted);
         self.announce_goal(DEFAULT_LOG, view.default.goal.as_ref().map(|goal| goal.survive));
-        Some((DEFAULT_LOG, LogRequest::Reconfigure(next, RiskWaivers::NONE)))
+        Ok(Some((DEFAULT_LOG, LogRequest::Reconfigure(next, RiskWaivers::NONE))))
     }
 }
