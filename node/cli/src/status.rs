@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use std::thread::ScopedJoinHandle;
 use std::time::Duration;
 
+use base::shell::quote;
 use clap::Args;
 use client::admin_http::{RequestError, keyspace_of};
 use client::findings::{Finding, Survey, Vantage};
@@ -31,7 +32,7 @@ use tabled::settings::Style;
 
 use crate::advice::Advice;
 use crate::node_names::NodeNames;
-use crate::output::{exit_code, is_json, print_json};
+use crate::output::{exit_code, is_json, print_result};
 use learners::PromotionHint;
 use node_row::{MemberSummary, NodeRow};
 
@@ -87,16 +88,19 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         let texts = [&overview.summary].into_iter().chain(states);
         let texts = texts.chain(rows.iter().map(|row| &row.health)).chain(&errors);
         let advice = Advice::find_all(&Vec::from_iter(texts.map(String::as_str)).join("\n"));
-        print_json(Vec::from_iter(nodes.into_iter().map(|mut node| {
-            if node.get("status").is_some() {
-                node["promotion"] = json!(overview.promotion);
-            }
-            node["members"] = json!(overview.members);
-            node["settings"] = json!(overview.settings);
-            node["findings"] = json!(overview.findings);
-            node["advice"] = json!(advice);
-            node
-        })));
+        print_result(
+            &overview.summary,
+            Vec::from_iter(nodes.into_iter().map(|mut node| {
+                if node.get("status").is_some() {
+                    node["promotion"] = json!(overview.promotion);
+                }
+                node["members"] = json!(overview.members);
+                node["settings"] = json!(overview.settings);
+                node["findings"] = json!(overview.findings);
+                node["advice"] = json!(advice);
+                node
+            })),
+        );
     } else {
         println!("{}", overview.summary);
         if !overview.keyspaces.is_empty() {
@@ -255,9 +259,9 @@ fn describe_improvement(present: &Configuration, home: &str, round_trips: &Round
     let better = find_improvement(present, home, round_trips)?;
     Some(format!(
         "other quorums commit as fast in {home}, and also survive the loss of {}; compare them with \
-         `synod quorum apply --dry-run --system '{}'`",
+         `synod quorum apply --dry-run --system {}`",
         better.example.join(" and "),
-        better.configuration.spec()
+        quote(better.configuration.spec().to_string())
     ))
 }
 

@@ -1,5 +1,6 @@
 //! The findings about connections, replicas, recoveries, certificates and zones.
 
+use base::shell::quote;
 use control::verdict::{CertificateKind, ExpiryLevel, Verdict};
 use quorum::Member;
 use status::{suggests_recovery, warns_of_split_brain};
@@ -135,7 +136,9 @@ fn client_urls(verdict: &Verdict) -> impl Iterator<Item = Finding> {
     verdict.url_mismatches.iter().map(|url| {
         let text = format!(
             "WARNING: {0} advertises {1}, but its port requires TLS. Run: synod member update {0} --client-url {2}",
-            url.name, url.advertised, url.expected
+            url.name,
+            url.advertised,
+            quote(&url.expected)
         );
         Finding::warning("A node advertises a wrong client URL.", text)
     })
