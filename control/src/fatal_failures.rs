@@ -41,6 +41,21 @@ pub fn fatal_units(configuration: &Configuration, domain: FailureDomain, effect:
     units
 }
 
+/// M20: returns the nodes, zones or regions whose loss stops elections or writes while some voters are down.
+#[must_use]
+pub fn stopping_units(
+    configuration: &Configuration,
+    domain: FailureDomain,
+    is_down: impl Fn(&Member) -> bool,
+) -> Vec<FailureUnit> {
+    let down = find_voters(configuration, is_down);
+    let stops = |unit: &FailureUnit, phase| Effect::Stops(phase).follows_from(configuration, unit.members | down);
+
+    let mut units = configuration.units(domain);
+    units.retain(|unit| Phase::BOTH.into_iter().any(|phase| stops(unit, phase)));
+    units
+}
+
 /// M17: returns the units of `after` whose loss has this effect, and did not have it in `before`. The nodes in `failed`
 /// count as lost already in `before`. They still have their disks, so they do not matter for [`Effect::LosesWrites`].
 ///

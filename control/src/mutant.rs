@@ -37,6 +37,12 @@ paxos::mutants! {
     FatalFailuresCounted = "fatal-failures-counted", "M17";
     /// A change that needs no accepted risk does not name the risk that it leaves.
     RemainingRiskUnnamed = "remaining-risk-unnamed", "M17";
+    /// The change that lets a new disk get other labels does not name the risk of that step.
+    ReplacementRiskUnnamed = "replacement-risk-unnamed", "M17";
+    /// A placement is assessed with members that the leader of `default` has not confirmed.
+    PlacedOnStaleMembers = "placed-on-stale-members", "M17";
+    /// A change is judged as if all voters that stay were up.
+    DownVotersIgnored = "down-voters-ignored", "M20";
     /// A leader does not publish why its log cannot reach its target.
     BlockerUnpublished = "blocker-unpublished", "M5";
     /// A leader does not adapt to lost nodes until `default` has recorded its last change.

@@ -51,6 +51,8 @@ pub enum Problem {
     NoLeader,
     /// The leader of the changed log has not answered the vote check.
     VotesUnknown,
+    /// M17: the leader of `default` has not confirmed the members of the cluster, which decide where a placement leads.
+    MembersUnknown,
     /// The log may need a replaced or removed disk for a configuration that the view lacks.
     Unconfirmed,
     /// M14: the log is changing its members, and may need the running node with this name for that.
@@ -75,6 +77,8 @@ pub enum Problem {
     UndeleteUncertain(MissingQuorum),
     /// The log would tolerate fewer failures.
     Weakened(AddedRisk),
+    /// M20: the log would tolerate fewer failures until the voters that are down return.
+    WeakenedWhileDown(AddedRisk),
     /// The keyspace could not adopt the new members.
     CannotFollow(FollowError),
     /// The keyspace's leader would undo the change of this node.
@@ -148,7 +152,9 @@ impl Assessment {
     pub fn risks_judged_by_client(&self, log: &str) -> Vec<Risk> {
         let own = self.findings.iter().filter(|finding| finding.log == log);
         let risks = own.filter_map(|finding| match &finding.problem {
-            Problem::Weakened(added) if !added.risk.has_waiver() => Some(added.risk),
+            Problem::Weakened(added) | Problem::WeakenedWhileDown(added) if !added.risk.has_waiver() => {
+                Some(added.risk)
+            }
             _ => None,
         });
         risks.collect()
@@ -211,9 +217,10 @@ impl Finding {
             | Problem::VotesUnknown => Some(Risk::Behind),
             Problem::StopsWithNode(_) => Some(Risk::OneNodeStops),
             Problem::QuorumLost(_) | Problem::UndeleteLost(_) => Some(Risk::NoQuorum),
-            Problem::Weakened(added) => Some(added.risk),
+            Problem::Weakened(added) | Problem::WeakenedWhileDown(added) => Some(added.risk),
             Problem::CannotFollow(_) => Some(Risk::KeyspaceStuck),
             Problem::NoLeader
+            | Problem::MembersUnknown
             | Problem::StillRunning(_)
             | Problem::NeededNow(_)
             | Problem::FollowsCluster(_)
@@ -241,12 +248,14 @@ impl Finding {
                 | Problem::Unconfirmed
                 | Problem::Unsettled(_)
                 | Problem::VotesUnknown
+                | Problem::MembersUnknown
                 | Problem::StillRunning(_)
                 | Problem::NeededNow(_)
                 | Problem::MemberNotReady(_)
                 | Problem::Unavailable(_)
                 | Problem::UndeleteUncertain(_)
                 | Problem::LinkDown(_)
+                | Problem::WeakenedWhileDown(_)
         )
     }
 }
@@ -271,6 +280,9 @@ impl fmt::Display for Finding {
                  for. If that node cannot catch up, repair it, or demote it: synod member demote NODE"
             ),
             Problem::VotesUnknown => format!("the leader of {log} has not reported which members vote"),
+            Problem::MembersUnknown => {
+                format!("the leader of default does not respond, so it is unknown on which nodes {log} would be")
+            }
             Problem::StillRunning(node) => format!("node {node} still votes in {log}"),
             Problem::NeededNow(rejection) => rejection.to_string(),
             Problem::StopsWithNode(phase) => format!("{log} has no quorum of {phase} while the node is stopped"),
@@ -286,7 +298,7 @@ impl fmt::Display for Finding {
                 "the deleted keyspace {log} could not be undeleted any more: it has {missing}. Undelete it first \
                  (synod keyspace undelete {log}), or erase it (synod keyspace purge {log})"
             ),
-            Problem::Weakened(added) => format!("in {log}, {}", added.description),
+            Problem::Weakened(added) | Problem::WeakenedWhileDown(added) => format!("in {log}, {}", added.description),
             Problem::CannotFollow(error) => format!("the keyspace {log} could not update its members: {}", error.describe(log)),
             Problem::FollowsCluster(node) => format!(
                 "{log} has the members of the cluster, so this change of node {node} would be undone at once. Make the \

@@ -7,6 +7,7 @@ use quorum::{Configuration, NodeId};
 use storage::machine::{Keyspace, PlacementRule};
 
 use super::following::Transition;
+use super::replicas::is_open_under;
 use super::{Assessment, FollowError, Problem, Reconfiguration, Subject};
 use crate::mutant::{ControlMutant, mutated};
 use crate::view::is_new;
@@ -232,6 +233,11 @@ pub(super) fn assess_placement(subject: &Subject<'_>, rule: &PlacementRule, asse
         return;
     };
 
+    // M17: a node that has missed a change of the members or their regions would predict other voters.
+    if subject.view.default.voting.is_none() && !mutated(ControlMutant::PlacedOnStaleMembers) {
+        return assessment.add(subject.name(), Problem::MembersUnknown);
+    }
+
     // The risks of R7 are reported as such, because the administrator accepts them with the placement.
     row.set_placement(PlacementRule {
         accepts_one_disk: true,
@@ -255,8 +261,9 @@ pub(super) fn assess_placement(subject: &Subject<'_>, rule: &PlacementRule, asse
     assessment.plan(subject.name(), subject.present, transition.end());
 }
 
-/// Assesses a new goal. A derived quorum system has only the risks that the goal states (G1), so it is enough that the
-/// members can meet the goal, both now and at the end of a move, and that a leader would reach its quorums.
+/// Assesses a new goal. With all voters up, a derived quorum system has only the risks that the goal states (G1). So it
+/// is enough that the members can meet the goal, both now and at the end of a move, that a leader would reach its
+/// quorums, and that the voters that are down add no risk.
 pub(super) fn assess_goal(subject: &Subject<'_>, goal: &SurvivalGoal, assessment: &mut Assessment) {
     let check_target = |()| match &subject.log.row {
         Some(row) => goal.check(Transition::predict(subject, row, subject.cluster).end().members()),
@@ -264,10 +271,37 @@ pub(super) fn assess_goal(subject: &Subject<'_>, goal: &SurvivalGoal, assessment
     };
 
     if let Err(error) = goal.check(subject.present.members()).and_then(check_target) {
-        assessment.add(subject.name(), Problem::ImpossibleGoal(error));
-    } else if let Some(problem) = subject.find_separation_under(goal) {
+        return assessment.add(subject.name(), Problem::ImpossibleGoal(error));
+    }
+
+    let Some(derived) = derive(subject, goal) else {
+        return;
+    };
+    if let Some(problem @ Problem::LinkDown(_)) = subject.find_link_problem(subject.present, &derived) {
         assessment.add(subject.name(), problem);
     }
+
+    // M6: a leader that adapts changes the weights for the voters that are down, so its goal may be the repair.
+    let is_open = |risk| !goal.adapt && is_open_under(Some(goal.survive), risk);
+    subject.compare_while_down([subject.present, &derived], is_open, assessment);
+}
+
+/// Returns the configuration that a leader derives from the goal while no node counts as lost.
+fn derive(subject: &Subject<'_>, goal: &SurvivalGoal) -> Option<Configuration> {
+    let mut goal = goal.clone();
+    if goal.home.is_none() && !subject.log.home.is_empty() {
+        goal.home = Some(subject.log.home.clone());
+    }
+
+    let mut next = subject.present.proposal().clone();
+    let derived = goal.derive(
+        &next.members,
+        &[],
+        Some(subject.present.spec()),
+        &subject.view.round_trips,
+    );
+    next.system = derived.ok()?;
+    Configuration::new(next).ok()
 }
 
 fn nodes(configuration: &Configuration) -> BTreeSet<NodeId> {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::slice;
 
-use quorum::goal::SurvivalGoal;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, NodeId, Phase, Voters};
 
@@ -92,25 +91,6 @@ impl Subject<'_> {
             risk: Risk::outage(domain),
             is_checked_by_leader: false,
         }))
-    }
-
-    /// Checks whether failed links would stop the log under the quorum system of a goal.
-    pub(super) fn find_separation_under(&self, goal: &SurvivalGoal) -> Option<Problem> {
-        if self.view.failed_links.is_empty() {
-            return None;
-        }
-
-        let mut goal = goal.clone();
-        let mut next = self.present.proposal().clone();
-        if goal.home.is_none() && !self.log.home.is_empty() {
-            goal.home = Some(self.log.home.clone());
-        }
-
-        next.system = goal
-            .derive(&next.members, &[], Some(self.present.spec()), &self.view.round_trips)
-            .ok()?;
-        let problem = self.find_link_problem(self.present, &Configuration::new(next).ok()?);
-        problem.filter(|problem| matches!(problem, Problem::LinkDown(_)))
     }
 }
 

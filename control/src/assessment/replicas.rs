@@ -6,6 +6,7 @@ use std::slice;
 use quorum::goal::Survive;
 use quorum::{Configuration, Member, NodeId, Phase, Voters};
 
+use super::down_voters::DownVoterRisk;
 use super::tolerance::risks_of_automatic_change;
 use super::{Assessment, MissingQuorum, Problem, Risk, Subject, added_risks};
 use crate::mutant::{ControlMutant, mutated};
@@ -200,11 +201,8 @@ impl<'a> Subject<'a> {
         survive: Option<Survive>,
         assessment: &mut Assessment,
     ) {
-        let voting = self.voting();
-        let nodes = self.members().map(|member| member.node);
-        let down: Vec<NodeId> = nodes.filter(|node| !voting.contains(node)).collect();
-
-        let is_open = |risk: Risk| survive != Some(Survive::Zone) || !risk.is_accepted(&[Risk::OneRegion]);
+        let down = self.down();
+        let is_open = |risk| is_open_under(survive, risk);
         let mut added = if self.is_automatic {
             risks_of_automatic_change(before, after, &down)
         } else {
@@ -222,5 +220,44 @@ impl<'a> Subject<'a> {
         for problem in added.into_iter().map(Problem::Weakened).chain(link_problem) {
             assessment.add(self.name(), problem);
         }
+
+        self.compare_while_down([before, after], is_open, assessment);
     }
+
+    /// M20: adds the risk that the change has because voters are down. It is only a warning unless it `is_open`.
+    pub(super) fn compare_while_down(
+        &self,
+        change: [&Configuration; 2],
+        is_open: impl Fn(Risk) -> bool,
+        assessment: &mut Assessment,
+    ) {
+        // The replicas of a deleted keyspace are stopped anyway.
+        if self.log.is_deleted() {
+            return;
+        }
+
+        // A leader that is about to promote a learner waits until that votes.
+        let mut down = self.down();
+        down.retain(|node| self.has_voter(*node));
+        let Some(found) = DownVoterRisk::find(change, &down) else {
+            return;
+        };
+
+        match found.to_finding().filter(|added| is_open(added.risk)) {
+            Some(added) => assessment.add(self.name(), Problem::WeakenedWhileDown(added)),
+            None => assessment.warn_of_down_voters(self.name(), found),
+        }
+    }
+
+    /// Returns the members that do not vote now.
+    fn down(&self) -> Vec<NodeId> {
+        let voting = self.voting();
+        let nodes = self.members().map(|member| member.node);
+        nodes.filter(|node| !voting.contains(node)).collect()
+    }
+}
+
+/// Returns whether a log with this goal has yet to accept a risk.
+pub(super) fn is_open_under(survive: Option<Survive>, risk: Risk) -> bool {
+    survive != Some(Survive::Zone) || !risk.is_accepted(&[Risk::OneRegion])
 }

@@ -57,7 +57,7 @@ impl Assessment {
         let mut report = AssessmentReport::default();
         for finding in &self.findings {
             let reason = match &finding.problem {
-                Problem::Weakened(added) => added.description.clone(),
+                Problem::Weakened(added) | Problem::WeakenedWhileDown(added) => added.description.clone(),
                 _ => finding.to_string(),
             };
             let temporary = finding.is_temporary() || is_unsettled(&self.findings, &finding.log);

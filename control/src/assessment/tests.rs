@@ -6,6 +6,7 @@ use storage::machine::{GoalRecord, Keyspace, MaintenancePermit, MaintenancePermi
 use super::*;
 use crate::mutant::{self, ControlMutant};
 
+mod down_voters;
 mod removal;
 mod warnings;
 
@@ -191,14 +192,17 @@ fn a_leader_may_replace_a_failed_disk_that_elections_need() {
 #[test]
 fn a_change_waits_for_the_members_that_a_keyspace_needs() {
     let cluster = Cluster::new("aaabbcc").with_orders("a").down(1);
-    assert_eq!(cluster.risks(replace(2)), "orders behind");
+    assert_eq!(cluster.risks(replace(2)), "default one-region-stops, orders behind");
     assert!(
         cluster
             .assess(replace(2))
             .admit(&[])
             .is_err_and(|refusal| refusal.is_temporary())
     );
-    assert_eq!(cluster.risks(remove(2)), "orders behind, orders one-node-stops");
+    assert_eq!(
+        cluster.risks(remove(2)),
+        "default one-region-stops, orders behind, orders one-node-stops"
+    );
     assert_eq!(cluster.risks(replace(1)), "");
     assert_eq!(cluster.risks(remove(1)), "");
 
@@ -269,7 +273,10 @@ fn a_zone_label_that_weakens_only_a_keyspace_is_assessed() {
 fn a_deleted_keyspace_is_judged_by_the_disks_that_still_hold_it() {
     let cluster = || Cluster::new("aaabbcc").with_orders("a").deleted();
     assert_eq!(cluster().risks(replace(1)), "");
-    assert_eq!(cluster().down(2).risks(replace(1)), "orders behind");
+    assert_eq!(
+        cluster().down(2).risks(replace(1)),
+        "default one-region-stops, orders behind"
+    );
     assert_eq!(cluster().after(remove(1)).risks(remove(2)), "orders no-quorum");
 
     let cluster = cluster().after(replace(1)).down(2);
@@ -280,7 +287,7 @@ fn a_deleted_keyspace_is_judged_by_the_disks_that_still_hold_it() {
         || cluster.risks_of(&Change::ReplaceDisk(NodeId(2))),
         "orders no-quorum",
     );
-    assert_eq!(cluster.risks(replace(1)), "");
+    assert_eq!(cluster.risks(replace(1)), "default one-region-stops");
     assert_eq!(cluster.risks_of(&Change::Stop(NodeId(3))), "");
 }
 
@@ -379,7 +386,10 @@ fn a_stopped_keyspace_may_need_any_of_its_remaining_disks() {
         cluster().down(1).down(2).leaderless().risks(replace(1)),
         "orders behind"
     );
-    assert_eq!(cluster().down(1).down(2).risks(replace(3)), "orders behind");
+    assert_eq!(
+        cluster().down(1).down(2).risks(replace(3)),
+        "default one-node-stops, orders behind"
+    );
     let deleted = cluster().after(replace(1)).after(replace(2)).deleted();
     assert_eq!(deleted.risks(remove(3)), "orders behind");
 }
@@ -404,7 +414,8 @@ fn the_outdated_configuration_of_a_replica_does_not_make_a_keyspace_lost() {
     cluster.0.keyspaces[0].configurations.insert(0, genesis);
     assert_eq!(cluster.risks_of(&Change::Stop(NodeId(1))), "orders refused");
     assert_eq!(cluster.assess(replace(1)).findings[0].problem, Problem::Unconfirmed);
-    let findings = cluster.down(2).assess(replace(1)).findings;
+    let mut findings = cluster.down(2).assess(replace(1)).findings;
+    findings.retain(|finding| finding.log == "orders");
     assert!(matches!(findings[0].problem, Problem::Unavailable(_)), "{findings:?}");
 }
 
@@ -726,10 +737,16 @@ fn a_voting_disk_is_kept_while_a_keyspace_may_adapt_to_another_loss() {
         cluster.0.keyspaces[0].goal = Some(GoalRecord::new(Survive::Region, adapt));
         cluster
     };
-    assert_eq!(cluster(true).down(3).risks(replace(4)), "orders behind");
+    assert_eq!(
+        cluster(true).down(3).risks(replace(4)),
+        "default one-node-stops, orders behind, orders one-node-stops"
+    );
     assert_eq!(cluster(true).down(3).risks(replace(3)), "");
     assert_eq!(cluster(true).risks(replace(4)), "");
-    assert_eq!(cluster(false).down(3).risks(replace(4)), "");
+    assert_eq!(
+        cluster(false).down(3).risks(replace(4)),
+        "default one-node-stops, orders one-node-stops"
+    );
 }
 
 #[test]
@@ -822,7 +839,10 @@ fn a_missing_leader_does_not_hide_that_a_pending_step_loses_its_quorum() {
 fn a_replacement_waits_for_a_restarting_voter_although_a_step_is_pending() {
     let cluster = Cluster::new("aaabbcc").with_orders("a");
     let cluster = cluster.after(update(1, |member| member.zone = "x".to_owned()));
-    assert_eq!(cluster.down(3).risks(replace(2)), "orders behind, orders behind");
+    assert_eq!(
+        cluster.down(3).risks(replace(2)),
+        "default one-region-stops, orders behind, orders behind"
+    );
 }
 
 #[test]

@@ -1,9 +1,10 @@
-//! M16, M17: the risks that a change leaves, but that nobody has to accept.
+//! M16, M17, M20: the risks that a change leaves, but that nobody has to accept.
 
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, NodeId, Phase, QuorumSystem, SystemSpec};
 use storage::machine::Keyspace;
 
+use super::down_voters::DownVoterRisk;
 use super::following::Transition;
 use super::reconfiguration::adopt_current_region;
 use super::tolerance::{remaining_risks, risks_of_new_keyspace};
@@ -37,6 +38,10 @@ impl Assessment {
         assessment.warn_of_risks(name, [cluster, keyspace], &added);
         for risk in added {
             assessment.add(name, Problem::Weakened(risk));
+        }
+        // Nothing depends on a new keyspace yet, so it does not wait.
+        if let Some(found) = DownVoterRisk::find([cluster, keyspace], down) {
+            assessment.warn_of_down_voters(name, found);
         }
         assessment
     }
@@ -72,12 +77,19 @@ impl Assessment {
         }
     }
 
+    /// M20: warns of a risk that lasts until the voters that are down return.
+    pub(super) fn warn_of_down_voters(&mut self, log: &str, found: DownVoterRisk) {
+        let (risk, description) = found.into_warning();
+        self.warn(log, Some(risk), description);
+    }
+
     /// M17: warns of the risks of the steps that a keyspace has yet to take to follow `cluster` and `row`. It may take
     /// them much later: after an undelete, or after the end of a goal that the members cannot meet.
     pub(super) fn warn_of_pending_steps(&mut self, subject: &Subject<'_>, row: &Keyspace, cluster: &Configuration) {
         let (name, present) = (subject.name(), subject.present);
         let transition = Transition::predict(subject, row, cluster);
         self.warn_of_risks(name, [present, transition.end()], &[]);
+        subject.compare_while_down([present, transition.end()], |_| false, self);
         if subject.survive().is_none() {
             self.warn_of_fragile_system(name, [present, transition.end()]);
         }
@@ -104,6 +116,10 @@ impl Assessment {
     /// gets its labels from `cluster` (S6) while all other voters stay as they are. A node may request that step by
     /// itself, so the warning belongs to the change that makes it possible.
     pub(super) fn warn_of_replacements(&mut self, subject: &Subject<'_>, row: &Keyspace, cluster: &Configuration) {
+        if mutated(ControlMutant::ReplacementRiskUnnamed) {
+            return;
+        }
+
         // Only the units within the placement gain voters, so the worst case is that all these disks are replaced.
         let mut proposal = subject.present.proposal().clone();
         for member in &mut proposal.members {

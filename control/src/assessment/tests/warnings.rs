@@ -1,11 +1,11 @@
 use super::*;
 
-fn warnings(assessment: &Assessment) -> String {
+pub(super) fn warnings(assessment: &Assessment) -> String {
     let describe = |warning: &Warning| format!("{} {}", warning.log, warning.risk.map_or("fragile", Risk::name));
     Vec::from_iter(assessment.warnings.iter().map(describe)).join(", ")
 }
 
-fn set_system(system: &str) -> impl Fn(&mut Proposal) {
+pub(super) fn set_system(system: &str) -> impl Fn(&mut Proposal) {
     move |proposal| proposal.system = system.parse().expect("a system")
 }
 
@@ -116,7 +116,7 @@ fn a_change_of_a_keyspace_names_the_risks_of_the_steps_after_the_replacement_of_
     assert_eq!(warnings(&assess(&cluster.0, &change)), "orders one-node-stops");
 }
 
-fn place_orders(cluster: &Cluster, regions: &str) -> Assessment {
+pub(super) fn place_orders(cluster: &Cluster, regions: &str) -> Assessment {
     let (log, rule) = ("orders".to_owned(), rule(regions));
     assess(&cluster.0, &Change::Place { log, rule })
 }
@@ -185,6 +185,11 @@ fn the_change_that_lets_a_new_disk_get_other_labels_names_the_risk_of_that_step(
     };
 
     assert_warns(place_orders(&lagging().after(relabel()), "acd"));
+    assert_kills(
+        &[ControlMutant::ReplacementRiskUnnamed],
+        || warnings(&place_orders(&lagging().after(relabel()), "acd")),
+        "orders one-zone-stops",
+    );
     assert_eq!(warnings(&place_orders(&lagging().after(relabel()), "abcd")), "");
 
     let mut moving = lagging();
@@ -236,4 +241,23 @@ fn a_new_system_is_not_fully_assessed_without_the_leader_of_default() {
     let assessment = assess(&cluster.0, &change);
     assert_eq!(summary(&assessment), "");
     assert_eq!(warnings(&assessment), "orders one-disk");
+}
+
+#[test]
+fn a_placement_waits_until_the_members_of_the_cluster_are_confirmed() {
+    let cluster = || Cluster::new("abc").with_orders("abc");
+    let current = cluster().after(update(3, |member| member.region = "b".to_owned()));
+    assert_eq!(
+        summary(&place_orders(&current, "ac")),
+        "orders one-disk, orders one-node-stops"
+    );
+
+    // This node has missed the new region, and would predict two voters instead of one.
+    let mut stale = cluster();
+    stale.0.default.voting = None;
+    let decide = || match place_orders(&stale, "ac").admit(&[Risk::OneNodeStops]) {
+        Ok(()) => "admitted".to_owned(),
+        Err(refusal) => format!("waits: {}, risks: {:?}", refusal.is_temporary(), refusal.risks()),
+    };
+    assert_kills(&[ControlMutant::PlacedOnStaleMembers], decide, "waits: true, risks: []");
 }

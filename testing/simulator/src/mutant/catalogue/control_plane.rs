@@ -3,8 +3,8 @@
 use super::ExpectedResult::{Elsewhere, Killed};
 use super::{CatalogueEntry, Chapter};
 use crate::verification::checker::Property::{
-    ErasedRetired, KeepsCommitting, Liveness, PlacementHolds, PromisesGrow, QuorumKept, RefusalJustified, Replies,
-    ReserveKept, RiskAnnounced, ShrinksSensibly, Stable, TargetReached,
+    ErasedRetired, KeepsCommitting, Liveness, PlacementHolds, PresentRiskAnnounced, PromisesGrow, QuorumKept,
+    RefusalJustified, Replies, ReserveKept, RiskAnnounced, ShrinksSensibly, Stable, TargetReached,
 };
 
 pub(super) const CONTROL_PLANE: Chapter = Chapter {
@@ -87,6 +87,27 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             change: "A change that needs no accepted risk does not name the risk that it leaves.",
             outcome: "A failed node is removed from three, and nobody learns that the other two need each other.",
             expected: Killed(RiskAnnounced),
+        },
+        CatalogueEntry {
+            name: "replacement-risk-unnamed",
+            title: "A new disk with other labels",
+            change: "The change that lets a new disk get other labels does not name the risk of that step.",
+            outcome: "A node replaces its disk in a keyspace that lags, and two of its three voters are in one zone.",
+            expected: Elsewhere(RiskAnnounced),
+        },
+        CatalogueEntry {
+            name: "placed-on-stale-members",
+            title: "A placement on outdated members",
+            change: "A placement is assessed with members that the leader of `default` has not confirmed.",
+            outcome: "A node has just changed its region, so a keyspace gets one voter instead of the predicted two.",
+            expected: Elsewhere(RiskAnnounced),
+        },
+        CatalogueEntry {
+            name: "down-voters-ignored",
+            title: "Risks as if every voter were up",
+            change: "A change is judged as if all voters that stay were up.",
+            outcome: "Six voters shrink to three, of which one is down, and the next failure stops writes.",
+            expected: Killed(PresentRiskAnnounced),
         },
         CatalogueEntry {
             name: "release-unawaited",
