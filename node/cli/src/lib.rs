@@ -4,7 +4,7 @@
 //! example, no node responded or a configuration is unsafe), and 2 on invalid usage.
 
 // These macros replace `print!`, `println!`, `eprint!` and `eprintln!` with versions that never panic.
-#[macro_use(eprint, eprintln)]
+#[macro_use(eprint)]
 extern crate base;
 #[macro_use]
 mod output;
@@ -34,6 +34,7 @@ mod init;
 mod keyspace;
 mod keyspace_client;
 mod log_level;
+mod log_output;
 mod maintenance;
 mod man_pages;
 mod member;
@@ -50,6 +51,7 @@ mod reference;
 mod restore;
 mod risk;
 mod settings_check;
+mod slow_writes;
 mod snapshot;
 mod start;
 mod status;
@@ -143,7 +145,7 @@ enum Command {
 /// Parses the arguments of this process, runs the command, and returns its exit code. `release_memory` must make the
 /// allocator return freed memory to the OS.
 pub fn run(release_memory: fn()) -> ExitCode {
-    base::output::finish(parse::parse::<CommandLine>().map_or_else(|code| code, |line| execute(line, release_memory)))
+    output::finish(parse::parse::<CommandLine>().map_or_else(|code| code, |line| execute(line, release_memory)))
 }
 
 fn execute(line: CommandLine, release_memory: fn()) -> ExitCode {

@@ -1,4 +1,4 @@
-//! `synod top`: the traffic of a keyspace by client and by prefix.
+//! `synod top`: the traffic of a keyspace by client and by prefix, and the causes of slow writes.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,13 +12,15 @@ use base::format::pluralize;
 use clap::{Args, ValueEnum};
 use client::admin::AdminClient;
 use client::admin_http::{AdminCredentials, keyspace_of};
-use client::survey::cluster_status::ClusterStatus;
+use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use serde::Serialize;
 use settings::keyspace::DEFAULT;
+use status::slow_writes::{DEFAULT_AGE_SECONDS, MAX_AGE_SECONDS, SlowWritesReport};
 
 use crate::output::{exit_code, is_json, print_result};
 use crate::prefix_table::{PrefixOptions, format_bytes, format_table, prefix_label};
+use crate::slow_writes;
 
 /// The duration of a sample without `--duration`.
 const DEFAULT_DURATION: Duration = Duration::from_secs(3);
@@ -31,14 +33,17 @@ const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 /// All replicas count their traffic while the command runs. In a terminal, the tables are refreshed every three seconds
 /// until Ctrl-C. Otherwise, and with --duration, the command prints one sample. It needs the same access as a
 /// snapshot of the keyspace: the role `backup`.
+///
+/// A last table groups the keyspace's recent slow writes by cause. --slow explains them, and needs no role.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   synod top
   synod top --keyspace orders --duration 10s -o json
   synod top --prefix /registry/pods/ --sort requests
+  synod top --slow --since 1m
 
-Exit codes: 0 at least one node was sampled; 1 none was; 2 invalid usage.")]
+Exit codes: 0 at least one node has reported; 1 none has; 2 invalid usage.")]
 pub(super) struct Arguments {
     /// Takes one sample of this duration, and exits
     #[arg(long, alias = "for", value_name = "DURATION", value_parser = parse_duration)]
@@ -46,6 +51,13 @@ pub(super) struct Arguments {
     /// The column by which rows are sorted
     #[arg(long, value_enum, default_value = "bytes")]
     sort: SortColumn,
+    /// Shows only the recent slow writes by cause, with the stages of a typical one, and exits. It covers all keyspaces
+    /// unless one is named
+    #[arg(long, conflicts_with_all = ["duration", "sort", "prefix", "depth", "limit"])]
+    slow: bool,
+    /// How far back slow writes are included, at most 1h [default: 10m]
+    #[arg(long, value_name = "DURATION", value_parser = parse_since)]
+    since: Option<Duration>,
     #[command(flatten)]
     options: PrefixOptions,
     #[command(flatten)]
@@ -75,6 +87,8 @@ struct TopOutput {
     missing: Vec<MissingNode>,
     #[serde(flatten)]
     report: TrafficReport,
+    /// `None` if no node reports them.
+    slow_writes: Option<SlowWritesReport>,
 }
 
 #[derive(Serialize)]
@@ -90,12 +104,29 @@ fn parse_duration(text: &str) -> Result<Duration> {
     Ok(duration)
 }
 
+fn parse_since(text: &str) -> Result<Duration> {
+    let duration = settings::parse_duration(text)?;
+    let is_valid = (Duration::from_secs(1)..=Duration::from_secs(MAX_AGE_SECONDS)).contains(&duration);
+    ensure!(is_valid, "it must be between 1s and 1h");
+    Ok(duration)
+}
+
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     exit_code("top", arguments.run())
 }
 
 impl Arguments {
     fn run(&self) -> Result<()> {
+        if self.slow {
+            let keyspace = self.nodes.named_keyspace();
+            if keyspace.is_some() {
+                // This fails if there is no such keyspace, which would have no slow writes either.
+                ClusterStatus::fetch(&self.nodes)?;
+            }
+            let report = slow_writes::fetch_report(&self.nodes, keyspace, self.since())?;
+            print_result(slow_writes::format_details(&report), &report);
+            return Ok(());
+        }
         if self.duration.is_some() || is_json() || !std::io::stdout().is_terminal() {
             let output = self.sample()?;
             print_result(output.format(), &output);
@@ -103,8 +134,21 @@ impl Arguments {
         }
         println!("sampling for {DEFAULT_DURATION:?}");
         loop {
-            print!("{CLEAR_SCREEN}{}", self.sample()?.format());
+            let text = self.sample()?.format();
+            base::output::write_stdout_unescaped(CLEAR_SCREEN);
+            print!("{text}");
         }
+    }
+
+    fn since(&self) -> Duration {
+        self.since.unwrap_or(Duration::from_secs(DEFAULT_AGE_SECONDS))
+    }
+
+    /// Returns the slow writes of the sampled keyspace. The traffic is shown even without them.
+    fn slow_writes(&self, live: &ClusterStatus, keyspace: &str) -> Option<SlowWritesReport> {
+        let mut responding = Endpoints::clone(&self.nodes);
+        responding.endpoints = live.nodes.iter().map(|(endpoint, _)| endpoint.clone()).collect();
+        slow_writes::fetch_report(&responding, Some(keyspace), self.since()).ok()
     }
 
     /// Samples all replicas at the same time.
@@ -120,13 +164,15 @@ impl Arguments {
             duration_ms: duration.as_millis() as u64,
         };
         let client = AdminClient::new(&self.nodes, &self.credentials);
-        let results = std::thread::scope(|scope| {
+        let keyspace = keyspace_of(&live.nodes[0].0).unwrap_or(DEFAULT);
+        let (slow_writes, results) = std::thread::scope(|scope| {
             let threads = replicas.values().map(|(endpoint, _)| {
                 let (client, query) = (&client, &query);
                 scope.spawn(move || client.sample_traffic(endpoint, query))
             });
             let threads = Vec::from_iter(threads).into_iter();
-            Vec::from_iter(threads.map(|thread| thread.join().expect("a request does not panic")))
+            let results = threads.map(|thread| thread.join().expect("a request does not panic"));
+            (self.slow_writes(&live, keyspace), Vec::from_iter(results))
         });
         let (mut nodes, mut missing, mut reports) = (Vec::new(), Vec::new(), Vec::new());
         for ((_, name), result) in replicas.into_values().zip(results) {
@@ -149,11 +195,12 @@ impl Arguments {
         }));
         Ok(TopOutput {
             is_filtered: !query.prefix.is_empty(),
-            keyspace: keyspace_of(&live.nodes[0].0).unwrap_or(DEFAULT).to_owned(),
+            keyspace: keyspace.to_owned(),
             seconds: duration.as_secs_f64(),
             nodes,
             missing,
             report: self.merge(reports),
+            slow_writes,
         })
     }
 
@@ -227,7 +274,9 @@ impl TopOutput {
             format_table(header("client"), clients),
             format_table(header("prefix"), prefixes),
         );
-        format!("{text}\n{clients}\n{prefixes}")
+        let slow_writes = self.slow_writes.as_ref().filter(|report| !report.causes.is_empty());
+        let causes = slow_writes.map(|report| format!("\n{}", slow_writes::format_causes(report)));
+        format!("{text}\n{clients}\n{prefixes}{}", causes.unwrap_or_default())
     }
 
     fn cells(&self, traffic: &Traffic, name: &str) -> [String; 6] {

@@ -19,6 +19,7 @@ mod rejection;
 mod report;
 mod service;
 pub mod settings_comparison;
+pub mod slow_writes;
 mod summary;
 mod system_chooser;
 
@@ -27,6 +28,7 @@ use std::time::{Duration, Instant};
 
 use control::comparison::ComparisonStatus;
 use control::controller::Blocker;
+use control::write_path::PersistentCause;
 use quorum::{Configuration, Member, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 
@@ -153,6 +155,9 @@ pub struct NodeStatus {
     /// At the leader of `default`: why the members do not allow the setting `initial_goal`, while it is not applied.
     #[serde(default)]
     pub initial_goal_error: Option<String>,
+    /// The causes that have been slowing this node's writes for some time, in any keyspace.
+    #[serde(default)]
+    pub slow_write_causes: Vec<PersistentCause>,
     /// The epoch of the current configuration.
     pub epoch: u64,
     /// The current quorum system, as text.

@@ -11,7 +11,7 @@ before(async () => (demo = await Demo.start({ "us-east-1": 1, "eu-west-1": 1, "a
 after(() => demo?.stop());
 
 test("it groups the slow writes at another node by cause, and unfolds their stages", async () => {
-  demo.run("keyspace move default --home ap-northeast-1");
+  await demo.run("keyspace move default --home ap-northeast-1");
   const page = await open(demo.page(1));
   const row = page.locator("#slow-list tr", { hasText: "Distant leader ap-northeast-1-1" });
   await until("the cause is shown", async () => {

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use admin_api::diagnostics::{self, Diagnostics};
 use anyhow::{Result, bail};
+use base::text::is_unprintable;
 use client::admin_http::{fetch, get, in_keyspace, request};
 use serde_json::{Map, Value, json};
 use server::diagnostics::Redactor;
 use settings::keyspace::DEFAULT;
-use status::{NodeStatus, settings_comparison};
+use status::{NodeStatus, settings_comparison, slow_writes};
 use time::OffsetDateTime;
 
 use crate::keyspace_client::AdminTarget;
@@ -53,14 +54,23 @@ impl NodeFiles {
             }
             node.add(file, response.map(|json| format_json(json, redactor)));
         }
-        match fetch(endpoint, settings_comparison::PATH, timeout) {
+        let slow_writes = format!(
+            "{}?local=true&writes=true&max_age_seconds={}",
+            slow_writes::PATH,
+            u32::MAX
+        );
+        for (path, file) in [
+            (settings_comparison::PATH, "settings-differences.json"),
+            (&slow_writes, "slow-writes.json"),
+        ] {
+            let response = fetch(endpoint, path, timeout);
             // A node of 0.7.0 has no such route.
-            Ok((404, _)) => {}
-            response => {
-                let text = response.map_err(anyhow::Error::from).and_then(check_response);
-                let json = text.and_then(|text| Ok(format_json(serde_json::from_str(&text)?, redactor)));
-                node.add("settings-differences.json", json);
+            if matches!(response, Ok((404, _))) {
+                continue;
             }
+            let text = response.map_err(anyhow::Error::from).and_then(check_response);
+            let json = text.and_then(|text| Ok(format_json(serde_json::from_str(&text)?, redactor)));
+            node.add(file, json);
         }
         let metrics = read("/metrics").map(|metrics| redactor.redact_secrets(&metrics));
         node.add("metrics.txt", metrics);
@@ -75,7 +85,7 @@ impl NodeFiles {
         let settings = json!({ "platform": diagnostics.platform, "settings": diagnostics.settings });
         self.add("settings.json", Ok(format_json(settings, redactor)));
         let lines = diagnostics.warnings.iter().map(|warning| {
-            let text = redactor.redact(&warning.text).replace(char::is_control, " ");
+            let text = redactor.redact(&warning.text).replace(is_unprintable, " ");
             format!("{} {text}\n", format_time(warning.unix_ms))
         });
         self.add("warnings.log", Ok(lines.collect()));

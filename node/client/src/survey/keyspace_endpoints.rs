@@ -7,11 +7,14 @@ use clap::{ArgMatches, Args, Command, Error, FromArgMatches};
 use settings::keyspace::{DEFAULT, KeyspaceNameError, check_name};
 
 use super::cluster_status::Endpoints;
-use crate::admin_http::in_keyspace;
+use crate::admin_http::{in_keyspace, keyspace_of};
 
 /// Endpoints that all name the selected keyspace.
 #[derive(Clone, Debug)]
-pub struct KeyspaceEndpoints(Endpoints);
+pub struct KeyspaceEndpoints {
+    nodes: Endpoints,
+    keyspace: Option<String>,
+}
 
 /// The endpoints and the keyspace as given on the command line.
 #[derive(Debug, Args)]
@@ -30,11 +33,19 @@ fn parse_keyspace_name(text: &str) -> Result<String, KeyspaceNameError> {
     Ok(text.to_owned())
 }
 
+impl KeyspaceEndpoints {
+    /// Returns the keyspace that the flag or the first endpoint names, if any.
+    #[must_use]
+    pub fn named_keyspace(&self) -> Option<&str> {
+        (self.keyspace.as_deref()).or_else(|| keyspace_of(self.nodes.endpoints.first()?))
+    }
+}
+
 impl Deref for KeyspaceEndpoints {
     type Target = Endpoints;
 
     fn deref(&self) -> &Endpoints {
-        &self.0
+        &self.nodes
     }
 }
 
@@ -51,13 +62,13 @@ impl Args for KeyspaceEndpoints {
 impl FromArgMatches for KeyspaceEndpoints {
     fn from_arg_matches(matches: &ArgMatches) -> Result<KeyspaceEndpoints, Error> {
         let KeyspaceArgs { mut nodes, keyspace } = KeyspaceArgs::from_arg_matches(matches)?;
-        if let Some(name) = keyspace {
+        if let Some(name) = &keyspace {
             for endpoint in &mut nodes.endpoints {
-                *endpoint = in_keyspace(endpoint, &name)
+                *endpoint = in_keyspace(endpoint, name)
                     .map_err(|reason| Error::raw(ErrorKind::ArgumentConflict, format!("{reason}\n")))?;
             }
         }
-        Ok(KeyspaceEndpoints(nodes))
+        Ok(KeyspaceEndpoints { nodes, keyspace })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {

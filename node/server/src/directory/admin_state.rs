@@ -14,7 +14,7 @@ use engine::throttle::KeyspaceThrottle;
 use prometheus::Registry;
 use settings::ListenAddresses;
 
-use super::{DrillRecord, OtherKeyspaces};
+use super::{DrillRecord, OtherKeyspaces, SlowWriteSurvey};
 use crate::calls::CallClient;
 
 /// The shared state of the admin routes of one log.
@@ -47,6 +47,8 @@ pub struct AdminState {
     pub admin_token_file: Option<PathBuf>,
     /// Calls other nodes; `None` in tests without a transport.
     pub(crate) caller: Option<CallClient>,
+    /// The slow writes of all keyspaces; `None` in tests without a transport.
+    pub(crate) slow_writes: Option<Arc<SlowWriteSurvey>>,
     /// The voters of the last commit.
     pub commits: CommitTracker,
     /// The route that sends a backup.

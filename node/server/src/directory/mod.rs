@@ -6,6 +6,7 @@ mod host_names;
 mod observer;
 mod other_keyspaces;
 mod settings_survey;
+mod slow_write_survey;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ pub use host_names::has_host_name;
 pub(crate) use observer::Observer;
 pub use other_keyspaces::OtherKeyspaces;
 pub(crate) use settings_survey::SettingsSurvey;
+pub(crate) use slow_write_survey::SlowWriteSurvey;
 
 /// A keyspace that this node serves. Cheap to clone.
 #[derive(Clone)]

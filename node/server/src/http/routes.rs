@@ -53,7 +53,7 @@ pub const ROUTES: &[Route] = &[
     public("GET", &["/v1/maintenance", "/v1/absence", "/v1/drain/intent", "/v1/links", "/v1/listeners"]),
     public("GET", &["/v1/migration", "/v1/copy", "/v1/migration/address/{name}", "/v1/copy/address/{name}"]),
     public("GET", &["/", "/console", "/console/", "/console/{name}", "/v1/cluster"]),
-    public("GET", &["/v1/comparison", "/v1/certificates", "/v1/settings/differences"]),
+    public("GET", &["/v1/comparison", "/v1/certificates", "/v1/settings/differences", "/v1/slow-writes"]),
     public("POST", &["/v1/what-if"]),
 
     route(Viewer, "GET", &["/v1/log-level"], "log_level.show", Query),

@@ -52,6 +52,7 @@ async fn a_bundle_has_every_running_node_with_and_without_a_quorum() {
             assert_eq!(parse(file("version.json"))["synod"], env!("CARGO_PKG_VERSION"));
             assert!(parse(file("verdict.json"))["state"].is_string());
             assert!(parse(file("settings-differences.json"))["differences"].is_array());
+            assert!(parse(file("slow-writes.json"))["writes"].is_array());
             assert!(file("metrics.txt").contains("\nsynod_leader_known "));
             let settings = &parse(file("settings.json"))["settings"];
             assert_eq!(settings["timing.heartbeat_interval"], "100ms");

@@ -2,6 +2,7 @@
 
 mod access;
 mod bundle;
+mod slow_writes;
 mod storage;
 mod traffic;
 
