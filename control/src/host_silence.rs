@@ -33,13 +33,13 @@ pub enum HostProbeState {
     Suspended,
     /// The leader is heard, but the probes are not answered: a firewall drops or rejects them.
     Blocked,
-    /// The probes are accepted, or reset too early: a proxy, a firewall or another listener answers them.
+    /// A proxy, a gateway, a firewall or another listener answers the probes in place of the host's kernel.
     Intercepted,
     /// The leader is heard, but there is no direct connection to it.
     NoDirectPath,
     /// The settings disable the probes.
     Off,
-    /// No probe of this leader has given a result.
+    /// No probe of this leader has given a result, or it is unknown whether its own host answers them.
     Pending,
     /// A state that only a newer build knows.
     #[serde(other)]

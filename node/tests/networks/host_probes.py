@@ -136,6 +136,19 @@ def rejected_host_probes(address, synod, started):
     await_armed(cluster)
 
 
+def answering_gateway(synod, started):
+    """The router resets the probes of n1 with n1's address, which it would also do after the loss of that machine."""
+    create_machines(3)
+    add_rule(f"iifname n3 oifname n{LEADER} tcp dport 7400 reject with tcp reset")
+    cluster = start_cluster(synod, started)
+    until("only n2 is armed", lambda: probe_states(cluster) == ["armed", "intercepted"])
+    assert about_leader(cluster, ARMED) == [1, 0]
+    cluster.await_output("status", "failover: host probes from n2 would detect")
+
+    cluster.kill(2)
+    cluster.await_output("status", "failover: the election timeout", "a gateway or proxy answers the host probes of n3")
+
+
 def count_pre_votes(cluster):
     return sum(cluster.log(node).count("starting pre-vote") for node in FOLLOWERS)
 
@@ -201,6 +214,7 @@ def restarted_leader(synod, started):
 PLAIN_CASES = (
     silent_machine,
     blocked_host_probes,
+    answering_gateway,
     frozen_leader_and_short_outages,
     short_outage_with_a_detour,
     restarted_leader,

@@ -28,6 +28,7 @@ use super::{
     },
     frames::FrameDecoder,
     handle::SharedState,
+    host_probe::ProbeListener,
     parity::RecoveringStream,
     quic::{CLOSE_MALFORMED, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN, has_protocol},
     rejection::PeerRejection,
@@ -255,11 +256,14 @@ async fn serve(shared: Arc<SharedState>, peer: NodeId, connection: Connection, i
         readers.spawn(reader.run(stream, parities.clone(), inbound.clone()));
     };
     start_reader(first);
+    let mut probe_listener = ProbeListener::new(&shared.probe_port, shared.local_address);
     let error = loop {
         let stream = tokio::select! {
             stream = connection.accept_uni() => stream,
+            () = probe_listener.expire() => continue,
             datagram = connection.read_datagram() => match datagram {
                 Ok(mut datagram) => {
+                    probe_listener.on_datagram(&datagram, &connection);
                     if !datagram.is_empty() && let Some(parity) = parity.get(usize::from(datagram.get_u8())) {
                         let _ = parity.try_send(datagram);
                     }
@@ -274,7 +278,7 @@ async fn serve(shared: Arc<SharedState>, peer: NodeId, connection: Connection, i
         }
     };
     // Close the parity channels. Each reader exits at the end of its stream.
-    drop(parity);
+    drop((parity, probe_listener));
     debug!(peer = peer.0, %error, "inbound peer connection closed");
     // Wait for the readers, so that frames that were received completely are still delivered.
     while readers.join_next().await.is_some() {}

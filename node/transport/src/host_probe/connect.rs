@@ -18,7 +18,8 @@ use crate::port_probe::socket_addresses;
 pub(super) enum ProbeResult {
     /// The connect was reset.
     Answered,
-    /// Something listens, which is probably a proxy. A listener with a full backlog would drop later probes.
+    /// Something listens: a proxy, or the peer during a [confirmation](super::confirmation). A listener with a full
+    /// backlog would drop later probes.
     Accepted,
     /// Nothing has arrived so far, or an ICMP error. Linux limits their rate, so they are no reliable sign of life.
     Unanswered,
@@ -80,7 +81,9 @@ fn open(local: SocketAddr) -> io::Result<Socket> {
 fn classify(socket: &Socket, error: &io::Error) -> ProbeResult {
     match error.kind() {
         _ if has_icmp_error(socket) => ProbeResult::Unanswered,
-        ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset => ProbeResult::Answered,
+        ErrorKind::ConnectionRefused => ProbeResult::Answered,
+        // Only an established connection ends with these errors, as when a proxy has found its target closed.
+        ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => ProbeResult::Accepted,
         ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable | ErrorKind::TimedOut => ProbeResult::Unanswered,
         // A policy forbids the connect, which has the same effect as a firewall that drops it.
         ErrorKind::PermissionDenied => ProbeResult::Unanswered,
@@ -125,6 +128,17 @@ mod tests {
         let not_listening = open((LOOPBACK, 0).into())?;
         let address = not_listening.local_addr()?.as_socket();
         assert_eq!(address.and_then(response), Some(ProbeResult::Answered));
+        Ok(())
+    }
+
+    #[test]
+    fn a_reset_of_an_accepted_connection_is_not_the_hosts() -> io::Result<()> {
+        let listener = TcpListener::bind((LOOPBACK, 0))?;
+        let mut probe = Probe::send(LOOPBACK, listener.local_addr()?);
+        let accepted = Socket::from(listener.accept()?.0);
+        accepted.set_linger(Some(Duration::ZERO))?;
+        drop(accepted);
+        assert_eq!(probe.result(), ProbeResult::Accepted);
         Ok(())
     }
 

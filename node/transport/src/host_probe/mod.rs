@@ -6,9 +6,11 @@
 //! | a probe is sent | purpose |
 //! |---|---|
 //! | every [`PATH_TEST_INTERVAL`] | Silence means something only on a path that carries probes. |
+//! | after such a test, while the peer listens | A gateway may answer in place of the host: see [`confirmation`]. |
 //! | when a heartbeat is overdue | If no probe is answered and no frame arrives, the host is silent. |
 //! | for a short time after that | A response shows that the outage was short. |
 
+mod confirmation;
 mod connect;
 mod path_test;
 
@@ -26,6 +28,8 @@ use tokio::{sync::Notify, time::sleep};
 use tracing::{info, warn};
 
 use super::{FailureHint, handle::SharedState, link::PeerLink};
+use confirmation::Responder;
+pub(super) use confirmation::{ProbeListener, ProbePort};
 use connect::{Probe, ProbeResult};
 use path_test::PathTest;
 
@@ -33,6 +37,8 @@ use path_test::PathTest;
 const PATH_TEST_INTERVAL: Duration = Duration::from_secs(5);
 /// How soon a test without a result is repeated.
 const PATH_TEST_RETRY: Duration = Duration::from_millis(100);
+/// How long it is assumed that the same responder answers the probes.
+const CONFIRMATION_INTERVAL: Duration = Duration::from_secs(60);
 /// The number of times that a silent host is probed again, to find out whether its outage is short.
 const OUTAGE_PROBES: u32 = 10;
 
@@ -44,6 +50,8 @@ pub(super) struct HostRecord {
     received_at: AtomicU64,
     /// The result of the last test of the path, while the peer is watched.
     path: Mutex<Option<PathTest>>,
+    /// What answers the probes at an address, and when that was found out.
+    responder: Mutex<Option<(SocketAddr, Responder, Instant)>>,
     /// The peer's current process, and when it has replaced an earlier one.
     incarnation: Mutex<Option<(u64, Option<Instant>)>>,
     /// Notified when a report of the peer's failure has led to an election.
@@ -56,6 +64,7 @@ impl Default for HostRecord {
             created: Instant::now(),
             received_at: AtomicU64::new(0),
             path: Mutex::new(None),
+            responder: Mutex::new(None),
             incarnation: Mutex::new(None),
             replaced: Notify::new(),
         }
@@ -77,6 +86,11 @@ impl HostRecord {
 
     pub(super) fn record_replaced(&self) {
         self.replaced.notify_one();
+    }
+
+    fn responder_at(&self, address: SocketAddr) -> Option<(Responder, Instant)> {
+        let (tested, responder, at) = (*self.responder.lock())?;
+        (tested == address).then_some((responder, at))
     }
 
     fn restarted_at(&self) -> Option<Instant> {
@@ -141,8 +155,12 @@ impl<'a> HostMonitor<'a> {
             PathTest::Blocked => HostProbeState::Blocked,
             PathTest::NoDirectPath => HostProbeState::NoDirectPath,
             PathTest::Intercepted => HostProbeState::Intercepted,
-            PathTest::Answered { .. } if self.shared.host_suspension.is_active() => HostProbeState::Suspended,
-            PathTest::Answered { .. } => HostProbeState::Armed,
+            PathTest::Answered { address, .. } => match self.link.host.responder_at(address) {
+                Some((Responder::Gateway, _)) => HostProbeState::Intercepted,
+                _ if self.shared.host_suspension.is_active() => HostProbeState::Suspended,
+                Some((Responder::Host, _)) => HostProbeState::Armed,
+                None => return None,
+            },
         })
     }
 
@@ -200,11 +218,43 @@ impl<'a> HostMonitor<'a> {
                 }
             }
             self.update_gauge();
+            let confirm_and_wait = async {
+                if let PathTest::Answered { address, .. } = result {
+                    self.identify_responder(address).await;
+                }
+                sleep(interval).await;
+            };
             tokio::select! {
-                () = sleep(interval) => {}
+                () = confirm_and_wait => {}
                 () = self.link.wait_for_detour(), if interval == PATH_TEST_INTERVAL => {}
             }
         }
+    }
+
+    /// The result changes only what is reported. A gateway's silence still shows the loss of a whole site.
+    async fn identify_responder(self, address: SocketAddr) {
+        let (host, local) = (&self.link.host, self.shared.local_address.ip());
+        let known = host.responder_at(address);
+        if known.is_some_and(|(_, at)| at.elapsed() < CONFIRMATION_INTERVAL) {
+            return;
+        }
+        let connection = self.link.outbound_connection();
+        let Some(connection) = connection.filter(|_| self.link.direct_address() == Some(address)) else {
+            return;
+        };
+        let number = host.created.elapsed().as_micros() as u64;
+        let Some(responder) = Responder::identify(&connection, local, number).await else {
+            return;
+        };
+
+        if responder == Responder::Gateway && known.is_none_or(|(previous, _)| previous != responder) {
+            info!(
+                peer = self.link.node.0,
+                "a gateway answers the TCP probes of the peer port, so failover after a machine's loss is slower"
+            );
+        }
+        *host.responder.lock() = Some((address, responder, Instant::now()));
+        self.update_gauge();
     }
 
     fn log_failed_test(self, path: Option<PathTest>) {
@@ -226,9 +276,9 @@ impl<'a> HostMonitor<'a> {
         let Some(address) = self.link.direct_address() else {
             return PathTest::NoDirectPath;
         };
-        let min_round_trip = self.link.min_round_trip().unwrap_or_default();
-        let round_trip = self.link.round_trip().unwrap_or(min_round_trip);
-        PathTest::run(self.shared.local_address.ip(), address, min_round_trip, round_trip).await
+        let round_trip = self.link.round_trip().unwrap_or_default();
+        let previous = *self.link.host.path.lock();
+        PathTest::run(self.shared.local_address.ip(), address, round_trip, previous).await
     }
 
     /// Returns the address at which the host has answered and its round trip, unless the link's path has changed.

@@ -1,8 +1,8 @@
-//! Tests whether the path to a peer carries probes, and whether the peer's own host answers them.
+//! Tests whether the path to a peer carries probes.
 
 use std::{
     net::{IpAddr, SocketAddr},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use tokio::time::sleep;
@@ -13,8 +13,6 @@ use super::connect::{Probe, ProbeResult};
 const STEP: Duration = Duration::from_millis(100);
 /// The number of steps after which a test's probe is unanswered. The kernel repeats a lost probe after a second.
 const STEPS: u32 = 25;
-/// On a path with a shorter round trip, the host's resets cannot be told from those of a firewall.
-const MIN_DISTANT_ROUND_TRIP: Duration = Duration::from_millis(4);
 
 /// The result of a test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +22,7 @@ pub(super) enum PathTest {
         /// The connection's round trip at the time of the test.
         round_trip: Duration,
     },
-    /// The probe was accepted, or reset too early for the answer to be the host's.
+    /// The probes were accepted.
     Intercepted,
     Blocked,
     NoDirectPath,
@@ -33,34 +31,28 @@ pub(super) enum PathTest {
 }
 
 impl PathTest {
-    /// Probes `address` from `local`. The round trips are those of the connection to the peer.
+    /// Probes `address` from `local`. `round_trip` is that of the connection to the peer.
     pub(super) async fn run(
         local: IpAddr,
         address: SocketAddr,
-        min_round_trip: Duration,
         round_trip: Duration,
+        previous: Option<PathTest>,
     ) -> PathTest {
-        let sent = Instant::now();
-        let mut probe = Probe::send(local, address);
-        // An answer within the first wait is not the host's, unless the peer is near or this task wakes up late.
-        let waits = [min_round_trip / 4].into_iter().chain((0..STEPS).map(|_| STEP));
-        for wait in waits {
-            if probe.result() == ProbeResult::Unanswered {
-                sleep(wait).await;
+        let (mut probe, mut failure) = (Probe::send(local, address), PathTest::Blocked);
+        for _ in 0..STEPS {
+            if probe.result() != ProbeResult::Answered {
+                sleep(STEP).await;
             }
             match probe.result() {
                 ProbeResult::Unanswered => {}
                 ProbeResult::NotSent => return PathTest::NotSent,
-                ProbeResult::Accepted => return PathTest::Intercepted,
-                ProbeResult::Answered
-                    if min_round_trip >= MIN_DISTANT_ROUND_TRIP && sent.elapsed() < min_round_trip / 2 =>
-                {
-                    return PathTest::Intercepted;
-                }
                 ProbeResult::Answered => return PathTest::Answered { address, round_trip },
+                ProbeResult::Accepted if previous == Some(PathTest::Intercepted) => return PathTest::Intercepted,
+                // The peer may be listening for another follower's confirmation.
+                ProbeResult::Accepted => (probe, failure) = (Probe::send(local, address), PathTest::Intercepted),
             }
         }
-        PathTest::Blocked
+        failure
     }
 
     /// Returns what is known about the path after this test. If a working path loses one probe, the cause may be packet
@@ -84,7 +76,7 @@ mod tests {
     #[tokio::test]
     async fn a_local_error_is_not_taken_for_a_blocked_path() {
         let not_local = Ipv4Addr::new(192, 0, 2, 1).into();
-        let result = PathTest::run(not_local, PEER, Duration::ZERO, Duration::ZERO).await;
+        let result = PathTest::run(not_local, PEER, Duration::ZERO, None).await;
         assert_eq!(result, PathTest::NotSent);
     }
 
