@@ -34,7 +34,9 @@ mod tests;
 mod timeline;
 mod timestamp;
 
-pub use bucket::{Bucket, BucketError, BucketErrorKind, BucketOptions, BucketUrl, OutagePolicy, Upload, UrlError};
+pub use bucket::{
+    Bucket, BucketError, BucketErrorKind, BucketOptions, BucketUrl, OutagePolicy, Upload, UrlError, WriteTest,
+};
 pub use content::Content;
 pub use damage::Damage;
 pub use format::{Descriptor, FORMAT, FormatError, HistoryId, Mark, Point, Segment, SegmentBuilder, SegmentName};

@@ -11,6 +11,7 @@ use storage::machine::PlacementBackup;
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
+use super::access::AccessCheck;
 use super::error::ArchiverError;
 
 /// The maximum number of segments in memory. Each has about 4 MiB, and at most as much again when it is compressed.
@@ -100,6 +101,7 @@ pub(super) struct Destination {
     pub(super) choice: PlacementBackup,
     pub(super) url: String,
     pub(super) limits: Arc<UploadLimits>,
+    pub(super) access: AccessCheck,
     bucket: OnceCell<Bucket>,
 }
 
@@ -110,6 +112,7 @@ impl Destination {
             choice,
             url: url.to_owned(),
             limits,
+            access: AccessCheck::default(),
             bucket: OnceCell::new(),
         }
     }

@@ -13,6 +13,10 @@ use storage::tables::TablesError;
 pub(super) enum ArchiverError {
     #[error(transparent)]
     Bucket(#[from] BucketError),
+    #[error("cannot write to {0}")]
+    NotWritable(BucketError),
+    #[error("{0} lacks the leader's newest base snapshot: give all nodes the same store, or the same shared directory")]
+    OtherStore(String),
     #[error("the keyspace's backup URL is invalid: {0}")]
     Url(#[from] UrlError),
     #[error("the keyspace's placement names another destination, or a recovery has replaced the history")]

@@ -22,6 +22,7 @@
 //! | `peer_client` | the calls to other nodes, which the crate `server` implements |
 //! | `default_log` | what it reads from `default` |
 //! | `task` | the archiver's loop, and a follower's part in it |
+//! | `access` | a follower's check that it could take over |
 //! | `upload` | the uploader's part: extending the archive |
 //! | `resume` | finding the place at which to extend it |
 //! | `handover` | uploading the entries that a new leader lacks |
@@ -36,6 +37,7 @@
 //! | `segment`, `base_snapshot` | producing the two kinds of objects |
 //! | `retention` | deleting expired objects, and the archives of purged keyspaces |
 
+mod access;
 mod base_snapshot;
 mod chain;
 mod check;

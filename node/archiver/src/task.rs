@@ -53,7 +53,7 @@ pub(super) struct Report {
     head: Option<Link>,
     /// No slot between the end of the archive and this one has changed anything.
     pub(super) idle_until: u64,
-    error: Option<String>,
+    pub(super) error: Option<String>,
     pub(super) retention_error: Option<String>,
     clock_error: Option<String>,
 }
@@ -111,8 +111,6 @@ pub(super) struct Archiver {
     /// When the last report arrived, and the leader's ballot at that time.
     reported: Option<(Instant, String)>,
     unanswered_since: Option<Instant>,
-    /// Whether this follower has been able to list the bucket.
-    has_access: bool,
     /// Whether this node has been inside the placement while the keyspace had this destination.
     was_inside: bool,
     /// Whether this node has uploaded its last entries after its removal.
@@ -133,8 +131,6 @@ impl Archiver {
     ) -> Archiver {
         Archiver {
             report: Report::default(),
-            // `default` checks the cluster's bucket for all logs.
-            has_access: !source.is_default() && !destination.is_own(),
             chain: Arc::default(),
             clock: Arc::new(ClockCheck::new(destination.check_interval())),
             schedule: CheckSchedule::default(),
@@ -267,11 +263,12 @@ impl Archiver {
             return Ok(());
         }
         if self.is_report_current(&status) {
-            return self.check_access().await;
+            self.check_access();
+            return Ok(());
         }
         match self.fetch_report(&status).await {
             LeaderAnswer::Archives => {
-                self.check_access().await?;
+                self.check_access();
                 self.continue_backfill().await
             }
             LeaderAnswer::AwaitsEntries => self.upload_for_leader(&status, true).await,
@@ -392,18 +389,6 @@ impl Archiver {
         Some(own.since(end.time) > MAX_CLOCK_SKEW || (!is_base && end.time.since(own) > MAX_CLOCK_SKEW))
     }
 
-    /// Lists the bucket once, so that wrong credentials show before this node becomes the leader.
-    async fn check_access(&mut self) -> Result<(), ArchiverError> {
-        if !self.has_access && !self.source.is_outside_placement() {
-            self.publish();
-            let bucket = self.destination.bucket().await?;
-            let listed = bucket.list_directories("").await;
-            listed.inspect_err(|_| self.source.count_error("list"))?;
-            self.has_access = true;
-        }
-        Ok(())
-    }
-
     /// Publishes the status and the report, and releases the archived part of the journal.
     pub(super) fn publish(&mut self) {
         let (settings, progress) = (&self.destination.settings, &self.source.progress);
@@ -431,6 +416,7 @@ impl Archiver {
         });
         progress.drop_samples_up_to(archived.min(backfilled));
         let window = position.and_then(Position::restorable_window);
+        let could_take_over = self.role != ArchiverRole::Leader && !self.source.is_outside_placement();
         let status = BackupStatus {
             url: self.destination.url.clone(),
             endpoint: settings.endpoint.clone(),
@@ -448,6 +434,7 @@ impl Archiver {
             window_end: window.map(|window| window.unix_seconds().1),
             last_base: window.map(|window| window.base.unix_seconds()),
             error: self.error.clone().or_else(|| self.report.error.clone()),
+            access_error: self.destination.access.error().filter(|_| could_take_over),
             retention_error: self.report.retention_error.clone(),
             clock_error: self.report.clock_error.clone(),
         };

@@ -32,6 +32,8 @@ pub struct BackupStatus {
     pub last_base: Option<u64>,
     /// The reason why archiving fails, if it does.
     pub error: Option<String>,
+    /// The reason why this follower could not take over the archiving, if its last check of the bucket failed.
+    pub access_error: Option<String>,
     /// The reason why expired objects could not be deleted, if the last attempt failed.
     pub retention_error: Option<String>,
     /// The reason why the last upload can be restored only by revision, if clocks disagreed.

@@ -33,6 +33,9 @@ pub struct SettingsReport {
     pub history: History,
     /// The setting `compaction.early`.
     pub compacts_early: bool,
+    /// Why the node could not take over a continuous backup, each with the names of the keyspaces concerned.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub bucket_errors: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// How a port with TLS treats its clients.
@@ -79,6 +82,20 @@ pub struct SettingsComparison {
     pub differences: Vec<SettingDifference>,
     /// The names of the members without a report, about which nothing is claimed.
     pub not_compared: Vec<String>,
+    /// The members that could not take over a continuous backup, as with wrong credentials.
+    #[serde(default)]
+    pub bucket_errors: Vec<BucketAccessError>,
+}
+
+/// A member's check of a bucket has failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketAccessError {
+    /// The member's name.
+    pub node: String,
+    /// The keyspaces that are archived to the bucket, and that the member follows.
+    pub keyspaces: BTreeSet<String>,
+    /// The reason, with the URL.
+    pub error: String,
 }
 
 /// A setting that has several values.
@@ -123,7 +140,15 @@ impl SettingsComparison {
                 .filter_map(|(name, report)| Some((*name, read(report)?)));
             find_difference(setting, effects)
         });
+        let bucket_errors = reported.iter().flat_map(|(name, report)| {
+            report.bucket_errors.iter().map(|(error, keyspaces)| BucketAccessError {
+                node: (*name).to_owned(),
+                keyspaces: keyspaces.clone(),
+                error: error.clone(),
+            })
+        });
         SettingsComparison {
+            bucket_errors: bucket_errors.collect(),
             differences: differences.collect(),
             not_compared,
         }

@@ -15,7 +15,7 @@ use storage::machine::{Command, LogCommand};
 use crate::support::admin::{move_leader, run_failing, run_ok, run_until};
 use crate::support::writer::Writers;
 use crate::support::{Cluster, put};
-use bucket::{ACCESS_KEY, Behaviour, MockBucket, SECRET_KEY};
+use bucket::{ACCESS_KEY, Behaviour, MockBucket, READ_ONLY_KEY, SECRET_KEY};
 
 /// Prepares a cluster that archives often. `settings` continues the section `[backup]`.
 fn prepare(count: u64, settings: &str) -> Cluster {
@@ -397,6 +397,40 @@ async fn a_follower_archives_if_the_leader_does_not() {
     .await;
     assert_eq!(window_ends(&bucket).await, [revision]);
     run_until(&cluster, &["status"], "backup.url is not set on n1 (less protected)").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_names_followers_that_could_not_archive() {
+    let bucket = MockBucket::start(Behaviour::Working).await;
+    let mut cluster = prepare(3, "");
+    bucket.attach(&mut cluster);
+    let set_key = |cluster: &mut Cluster, index: usize, key: &str| {
+        let variable = ("AWS_ACCESS_KEY_ID".to_owned(), key.to_owned());
+        cluster.members[index].environment.push(variable);
+    };
+    for (index, key) in [(1, READ_ONLY_KEY), (2, "wrong-key")] {
+        set_key(&mut cluster, index, key);
+        // It never campaigns before the first node does.
+        cluster.members[index].set("timing.election_timeout=10m");
+    }
+    start(&mut cluster, true).await;
+    run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
+    let read_only = "backup of default, orders WOULD FAIL IF n2 LED: cannot write to s3://bucket/synod";
+    run_until(&cluster, &["status"], read_only).await;
+    let wrong = "backup of default, orders WOULD FAIL IF n3 LED: s3://bucket/synod: the server responded with 403";
+    run_until(&cluster, &["status"], wrong).await;
+
+    cluster.members[1].kill();
+    set_key(&mut cluster, 1, ACCESS_KEY);
+    bucket.take_requests();
+    cluster.members[1].start(false);
+    let is_abort = |request: &String| request.starts_with("DELETE ") && request.contains("write-test");
+    let has_aborted = async || bucket.take_requests().into_iter().find(is_abort);
+    cluster.until("n2 aborts its test", has_aborted).await;
+    let is_clean = async || (bucket.count(&["write-test"]) == 0).then_some(());
+    cluster.until("the test has left nothing", is_clean).await;
+    let text = run_until(&cluster, &["status"], wrong).await;
+    assert!(!text.contains("IF n2 LED"), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,6 +14,7 @@ mod stalled_objects;
 mod upload;
 mod url;
 mod write;
+mod write_test;
 
 use std::collections::BTreeMap;
 use std::fs::Metadata;
@@ -32,6 +33,7 @@ pub use error::{BucketError, BucketErrorKind};
 pub use outage::OutagePolicy;
 pub use upload::Upload;
 pub use url::{BucketUrl, UrlError};
+pub use write_test::WriteTest;
 
 use crate::StoredObject;
 use client::Client;

@@ -20,8 +20,8 @@ const GAUGES: [StatusGauge; 5] = [
     ),
     (
         "synod_backup_failing",
-        "Whether the last attempt to archive failed, or the leader does not archive.",
-        |status| f64::from(status.error.is_some()),
+        "Whether the last attempt to archive failed, the leader does not archive, or this node could not take over.",
+        |status| f64::from(status.error.is_some() || status.access_error.is_some()),
     ),
     (
         "synod_backup_window_start_timestamp_seconds",

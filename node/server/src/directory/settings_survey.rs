@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorum::NodeId;
+use settings::keyspace::DEFAULT;
 use settings::{PortTlsSettings, Retention, Settings, TlsVersion};
 use status::NodeStatus;
 use status::settings_comparison::{ArchiveReport, History, PortReport, SettingsComparison, SettingsReport};
@@ -30,13 +31,31 @@ pub(crate) struct SettingsSurvey {
 impl AdminState {
     /// Returns this node's report. Only the admin state of `default` has it.
     pub(crate) fn settings_report(&self) -> Option<SettingsReport> {
-        Some(self.others.as_ref()?.settings.as_ref()?.own.clone())
+        let others = self.others.as_ref()?;
+        let mut report = others.settings.as_ref()?.own.clone();
+        let mut add = |keyspace: &str, log: &AdminState| {
+            let status = log.requests.status();
+            if let Some(error) = status.backup.as_ref().and_then(|backup| backup.access_error.clone()) {
+                report
+                    .bucket_errors
+                    .entry(error)
+                    .or_default()
+                    .insert(keyspace.to_owned());
+            }
+        };
+        add(DEFAULT, self);
+        for other in others.list() {
+            if let Ok(entry) = &other.entry {
+                add(&other.name, &entry.admin_state);
+            }
+        }
+        Some(report)
     }
 
     /// Compares the members that this node reaches. Returns `None` if it does not know the members, or is removed.
     pub(crate) async fn compare_settings(&self) -> Option<SettingsComparison> {
         let survey = self.others.as_ref()?.settings.as_ref()?;
-        survey.compare(&self.requests.status()).await
+        survey.compare(&self.requests.status(), self.settings_report()?).await
     }
 }
 
@@ -49,7 +68,7 @@ impl SettingsSurvey {
         }
     }
 
-    async fn compare(&self, cluster: &NodeStatus) -> Option<SettingsComparison> {
+    async fn compare(&self, cluster: &NodeStatus, own: SettingsReport) -> Option<SettingsComparison> {
         if cluster.newest_members().is_empty() || cluster.is_excluded() {
             return None;
         }
@@ -57,7 +76,7 @@ impl SettingsSurvey {
         let mut reports = self.fetch(cluster).await;
         let connected = cluster.connected_nodes();
         reports.retain(|node, _| connected.contains(node));
-        reports.insert(cluster.node, self.own.clone());
+        reports.insert(cluster.node, own);
         Some(SettingsComparison::new(cluster.newest_members(), &reports))
     }
 
@@ -100,6 +119,7 @@ fn report_settings(settings: &Settings) -> SettingsReport {
             Retention::Age(age) => History::Seconds(age.as_secs()),
         },
         compacts_early: settings.compaction.early,
+        bucket_errors: BTreeMap::new(),
     }
 }
 

@@ -34,6 +34,7 @@ fn protected() -> SettingsReport {
         }),
         history: History::Seconds(86_400),
         compacts_early: false,
+        bucket_errors: BTreeMap::new(),
     }
 }
 

@@ -1,4 +1,5 @@
-//! A small S3 server on loopback that records requests, and fails on demand. It has no clock and no multipart uploads.
+//! A small S3 server on loopback that records requests, and fails on demand. It has no clock, and a multipart
+//! upload can only be started and aborted.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -14,6 +15,8 @@ use crate::support::Cluster;
 const URL: &str = "s3://bucket/synod";
 pub(super) const ACCESS_KEY: &str = "access-key-of-the-test";
 pub(super) const SECRET_KEY: &str = "secret-key-of-the-test";
+/// The server rejects the writes of this access key.
+pub(super) const READ_ONLY_KEY: &str = "read-only-key";
 
 /// How the server responds.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -131,6 +134,8 @@ async fn serve(
         let (method, target) = (words.next()?, words.next()?.replace("%2F", "/"));
         lock(&content).requests.push(format!("{method} {target}"));
         let now = *behaviour.wait_for(|now| *now != Behaviour::Hanging).await.ok()?;
+        let may_send = head.contains(ACCESS_KEY) || (head.contains(READ_ONLY_KEY) && matches!(method, "GET" | "HEAD"));
+        let now = if may_send { now } else { Behaviour::Denying };
         let (mut status, mut body) = respond(&mut lock(&content).objects, now, method, &target, body);
         let range = head
             .lines()
@@ -178,6 +183,14 @@ fn respond(
         }
         (_, "DELETE", None) => {
             objects.remove(key);
+            (204, Vec::new())
+        }
+        (_, "POST", Some((path, "uploads" | "uploads="))) => {
+            objects.insert(format!("upload of {path}"), Vec::new());
+            (200, b"<Result><UploadId>1</UploadId></Result>".to_vec())
+        }
+        (_, "DELETE", Some((path, _))) => {
+            objects.remove(&format!("upload of {path}"));
             (204, Vec::new())
         }
         _ => error(501, "NotImplemented"),
