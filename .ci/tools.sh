@@ -128,6 +128,20 @@ setup_python_clients() {
     fi
 }
 
+# Sets OTLP_PYTHON to an interpreter that can receive and decode OTLP.
+setup_otlp() {
+    local version=1.46.2 home
+    home=${XDG_CACHE_HOME:-$HOME/.cache}/synod-otlp-$version
+    if [ ! -e "$home/complete" ]; then
+        python3 -c 'import ensurepip' 2>/dev/null || packages python3-venv
+        say "installing opentelemetry-proto"
+        python3 -m venv --clear "$home" \
+            && "$home/bin/pip" install --quiet "opentelemetry-proto==$version" grpcio==1.86.1 \
+            && touch "$home/complete"
+    fi
+    OTLP_PYTHON=$home/bin/python3
+}
+
 # The test runner. The newest version may need a newer compiler than ours.
 setup_nextest() {
     setup_commands python3

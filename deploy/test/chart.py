@@ -59,6 +59,10 @@ PATCH = {"spec": {"template": {"spec": {"containers": [{"name": "synod", "imageP
 
 # Values, Helm options, and the expected content at paths in the objects. None means absent.
 EFFECTS: list[tuple[Object, list[str], Object]] = [
+    ({"settings": {"trace": {"otlp_endpoint": "http://otel.monitoring:4317/"}}}, [], {
+        f"{NODE} env SYNOD_TRACE_OTLP_ENDPOINT value": "http://otel.monitoring:4317/",
+        "NetworkPolicy/synod-tracing spec egress": [{"ports": [{"port": 4317, "protocol": "TCP"}]}],
+    }),
     (BACKUP | MONITORING | {"image": IMAGE, "imagePullSecrets": ["pull"], "storage": {"preset": "aws"}}, ["--namespace=shop"], {
         f"{NODE} image": IMAGE, f"{JOB} imagePullSecrets": [{"name": "pull"}], f"{POD} imagePullSecrets": [{"name": "pull"}],
         "CronJob/synod-backup spec schedule": "0 */6 * * *", f"{JOB} initContainers 0 args 3": "--keep=7",

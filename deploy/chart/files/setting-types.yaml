@@ -92,3 +92,4 @@ timing.heartbeat_interval: *positive
 timing.request_timeout: *positive
 timing.slow_node_threshold: *duration
 timing.watch_progress_interval: *positive
+trace.otlp_endpoint: {pattern: '(https?://[^/@?#\s][^@?#\s]*)?', example: "http://otel-collector.monitoring:4317"}

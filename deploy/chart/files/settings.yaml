@@ -101,3 +101,4 @@
 - timing.request_timeout
 - timing.slow_node_threshold
 - timing.watch_progress_interval
+- trace.otlp_endpoint

@@ -145,6 +145,24 @@ spec:
   egress:
     {{- toYaml . | nindent 4 }}
 {{- end }}
+{{- with get .settings "trace.otlp_endpoint" }}
+{{- $port := ternary 80 443 (hasPrefix "http://" .) }}
+{{- with regexFind ":\\d+$" (regexFind "//[^/]*" .) }}{{ $port = trimPrefix ":" . | atoi }}{{ end }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: synod-tracing
+  namespace: {{ quote $.namespace }}
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: synod
+  policyTypes: [Egress]
+  egress:
+    - ports:
+        - {port: {{ $port }}, protocol: TCP}
+{{- end }}
 {{- if or .backup.usesAdminPort .restore }}
 ---
 apiVersion: networking.k8s.io/v1

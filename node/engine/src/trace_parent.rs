@@ -43,6 +43,35 @@ impl TraceParent {
         self.flags & 1 != 0
     }
 
+    /// Returns the context of a span of this node, which is sampled.
+    #[must_use]
+    pub fn sampled(trace_id: u128, span_id: u64) -> TraceParent {
+        TraceParent {
+            trace_id,
+            parent_id: span_id,
+            flags: 1,
+        }
+    }
+
+    /// Returns the same context without the sampled flag.
+    #[must_use]
+    pub fn unsampled(self) -> TraceParent {
+        let flags = self.flags & !1;
+        TraceParent { flags, ..self }
+    }
+
+    /// Returns the ID of the trace.
+    #[must_use]
+    pub fn trace_id(self) -> u128 {
+        self.trace_id
+    }
+
+    /// Returns the ID of the span within which the call runs.
+    #[must_use]
+    pub fn span_id(self) -> u64 {
+        self.parent_id
+    }
+
     /// Runs `call` with this trace context.
     pub fn scope<F: Future>(self, call: F) -> impl Future<Output = F::Output> {
         CURRENT.scope(self, call)

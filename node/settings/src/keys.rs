@@ -16,7 +16,7 @@ use super::validation::SettingError;
 use super::value_error::ValueError;
 
 /// The keys with a single string or number as their value. Environment variables and flags can set them too.
-pub(super) const SCALAR_KEYS: [&str; 94] = [
+pub(super) const SCALAR_KEYS: [&str; 95] = [
     "cluster",
     "node",
     "data_dir",
@@ -109,6 +109,7 @@ pub(super) const SCALAR_KEYS: [&str; 94] = [
     "log.format",
     "log.level",
     "log.slow_request",
+    "trace.otlp_endpoint",
     "sync_delay",
     "clock_rate_ppm",
 ];

@@ -57,6 +57,7 @@ mod timing;
 mod tls;
 pub mod token;
 pub mod toml_error;
+mod trace;
 mod units;
 mod validation;
 mod value_error;
@@ -200,6 +201,8 @@ pub struct Settings {
     pub canary: Duration,
     /// The logging settings.
     pub log: LogSettings,
+    /// The URL of the OpenTelemetry collector.
+    pub otlp_endpoint: Option<String>,
     /// For tests: a delay for every sync of the journal, to simulate a slow disk.
     pub sync_delay: Duration,
     /// For tests: makes the node's clock run fast (or slow, if negative) by this many parts per million.
@@ -354,6 +357,7 @@ impl Settings {
         let quota_bytes = keys.or("storage.quota_bytes", 0, units::bytes_or_zero);
         let canary = keys.or("canary.interval", Duration::ZERO, units::duration);
         let log = LogSettings::read(keys);
+        let otlp_endpoint = trace::read_endpoint(keys);
         let sync_delay = keys.or("sync_delay", Duration::ZERO, units::duration);
         let clock_rate_ppm = keys.or("clock_rate_ppm", 0, clock_rate);
         let node = match &join {
@@ -436,6 +440,7 @@ impl Settings {
             quota_bytes: quota_bytes? as u64,
             canary: canary?,
             log: log?,
+            otlp_endpoint: otlp_endpoint?,
             sync_delay: sync_delay?,
             clock_rate_ppm: clock_rate_ppm?,
         })

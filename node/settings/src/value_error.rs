@@ -14,6 +14,8 @@ use super::recipients::RecipientsError;
 /// The value of a setting is invalid. The message continues a sentence that begins with the name of the setting.
 #[derive(Debug, Error)]
 pub(super) enum ValueError {
+    #[error("is not a URL such as http://collector:4317, without credentials")]
+    CollectorUrl,
     #[error("\"{text}\" is not {expected}")]
     Malformed { text: String, expected: &'static str },
     #[error("\"{text}\" is not a whole number between {min} and {max}")]

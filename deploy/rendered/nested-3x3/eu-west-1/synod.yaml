@@ -672,7 +672,7 @@ spec:
         - record: node:synod_journal_sync_seconds:p99_rate5m
           expr: "histogram_quantile(0.99, sum by (cluster, region, node, le) (rate(synod_journal_sync_seconds_bucket[5m])))"
         - record: node:synod_phase2_duration_seconds:p99_rate5m
-          expr: "histogram_quantile(0.99, sum by (cluster, region, node, le) (rate(synod_phase_duration_seconds_bucket{phase=\"2\"}[5m])))"
+          expr: "histogram_quantile(0.99, sum by (cluster, region, node, le) (rate(synod_phase_duration_seconds_bucket{phase=\"2\",keyspace=\"\"}[5m])))"
         - record: cluster:synod_probe_failures:ratio_rate5m
           expr: "sum by (cluster) (rate(synod_probe_requests_total{result=\"fail\",keyspace=\"\"}[5m])) / clamp_min(sum by (cluster) (rate(synod_probe_requests_total{keyspace=\"\"}[5m])), 1e-9)"
         - record: cluster:synod_quorum_available:max
@@ -699,6 +699,8 @@ spec:
           expr: "sum by (cluster, keyspace) (rate(synod_proposals_total{outcome=\"rejected\"}[5m])) / clamp_min(sum by (cluster, keyspace) (rate(synod_proposals_total[5m])), 1e-9)"
         - record: cluster_region_keyspace:synod_consensus_duration_seconds:p99_rate5m
           expr: "histogram_quantile(0.99, sum by (cluster, region, keyspace, le) (rate(synod_consensus_duration_seconds_bucket[5m])))"
+        - record: node_keyspace:synod_phase2_duration_seconds:p99_rate5m
+          expr: "histogram_quantile(0.99, sum by (cluster, region, node, keyspace, le) (rate(synod_phase_duration_seconds_bucket{phase=\"2\"}[5m])))"
         - record: cluster_keyspace:synod_quorum_available:max
           expr: "max by (cluster, keyspace) (synod_quorum_available{phase=\"2\"})"
     - name: synod-alerts
@@ -792,13 +794,21 @@ spec:
             summary: "The p99 latency of proposals to {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} from {{ $labels.region }} is {{ $value | humanizeDuration }}."
             runbook_url: dashboards/runbooks/SynodConsensusSlow.md
         - alert: SynodQuorumSlow
-          expr: "node:synod_phase2_duration_seconds:p99_rate5m > on (cluster, region, node) 2.5 * synod_quorum_round_trip_seconds{phase=\"2\"} + 0.05"
+          expr: "node_keyspace:synod_phase2_duration_seconds:p99_rate5m > on (cluster, region, node, keyspace) 2.5 * synod_quorum_round_trip_seconds{phase=\"2\"} + 0.05"
           for: 10m
           labels:
             severity: warning
           annotations:
-            summary: "The p99 latency of quorums at the leader {{ $labels.node }} is {{ $value | humanizeDuration }}, far more than the round trips explain."
+            summary: "The p99 latency of quorums of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} at the leader {{ $labels.node }} is {{ $value | humanizeDuration }}, far more than the round trips explain."
             runbook_url: dashboards/runbooks/SynodQuorumSlow.md
+        - alert: SynodVoterLate
+          expr: "sum by (cluster, region, keyspace, peer_name) (rate(synod_quorum_late_total[5m])) / on (cluster, region, keyspace) group_left () sum by (cluster, region, keyspace) (rate(synod_phase_duration_seconds_count{phase=\"2\"}[5m])) > 0.5"
+          for: 10m
+          labels:
+            severity: warning
+          annotations:
+            summary: "The vote of {{ $labels.peer_name }} delays {{ $value | humanizePercentage }} of the commits of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}."
+            runbook_url: dashboards/runbooks/SynodVoterLate.md
         - alert: SynodCanaryFails
           expr: "cluster_region:synod_probe_failures:ratio_rate5m > 0.1 or cluster_region_keyspace:synod_probe_failures:ratio_rate5m > 0.1"
           for: 5m

@@ -1,10 +1,8 @@
 //! Routes a request to the gRPC service that its path names.
 
 use std::convert::Infallible;
-use std::pin::Pin;
 use std::sync::Arc;
 
-use engine::trace_parent::TraceParent;
 use http::HeaderMap;
 use proto::etcdserverpb::auth_server::AuthServer;
 use proto::etcdserverpb::cluster_server::ClusterServer;
@@ -18,12 +16,12 @@ use storage::machine::RequestLimits;
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding::Gzip;
 use tonic::codegen::{BoxFuture, Service as _, StdError};
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 
+use super::call_trace::CallTrace;
 use super::fast_path::call::{self, KvReply, KvReplyFuture, Message};
 use super::request_budget::RequestBudget;
 use crate::Api;
-use crate::headers::find_header;
 use crate::reads::budget::ResponseBudget;
 use crate::reads::range_encoder;
 use crate::services::auth::{AuthGuard, has_token};
@@ -149,11 +147,14 @@ impl ServiceRouter {
         B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
     {
         let sampled = SampledCall::new(self.api.clone(), request.headers());
-        if request.uri().path().starts_with("/etcdserverpb.KV/") {
+        let trace = CallTrace::start(&self.api, request.uri().path(), request.headers());
+        let call = if request.uri().path().starts_with("/etcdserverpb.KV/") {
             sampled.attach_to(&mut request);
-            return self.admit_and_call(request);
-        }
-        sampled.finish_with(self.admit_and_call(request))
+            self.admit_and_call(request)
+        } else {
+            sampled.finish_with(self.admit_and_call(request))
+        };
+        trace.attach(call, code_in_headers)
     }
 
     fn admit_and_call<B>(&self, mut request: http::Request<B>) -> BoxFuture<http::Response<Body>, Infallible>
@@ -180,8 +181,7 @@ impl ServiceRouter {
         B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
     {
         let path = request.uri().path();
-        let parent = trace_parent(request.headers());
-        let call = if path.starts_with("/etcdserverpb.Auth/") {
+        if path.starts_with("/etcdserverpb.Auth/") {
             self.auth.clone().call(request)
         } else if path.starts_with("/etcdserverpb.Cluster/") {
             self.cluster.clone().call(RequestHost::attach(request))
@@ -191,12 +191,16 @@ impl ServiceRouter {
             self.guarded.call(request)
         } else {
             self.unguarded.call(request)
-        };
-        with_trace_parent(parent, call)
+        }
     }
 
     /// Handles a KV call whose message the fast path has already decoded.
-    pub(crate) fn call_kv(&self, mut request: Request<Message>) -> KvReplyFuture {
+    pub(crate) fn call_kv(&self, request: Request<Message>) -> KvReplyFuture {
+        let trace = CallTrace::start(&self.api, request.get_ref().path(), request.metadata().as_ref());
+        trace.attach(self.admit_and_call_kv(request), code_of_reply)
+    }
+
+    fn admit_and_call_kv(&self, mut request: Request<Message>) -> KvReplyFuture {
         let mut sampled = SampledCall::new(self.api.clone(), request.metadata().as_ref());
         request.get_ref().describe_to(&mut sampled);
 
@@ -219,25 +223,25 @@ impl ServiceRouter {
     }
 
     fn call_kv_now(&self, request: Request<Message>, sampled: SampledCall) -> KvReplyFuture {
-        let parent = trace_parent(request.metadata().as_ref());
-        let call: KvReplyFuture = if self.api.is_auth_enabled() || has_token(request.metadata().as_ref()) {
+        if self.api.is_auth_enabled() || has_token(request.metadata().as_ref()) {
             Box::pin(call::handle(self.guarded.handler.clone(), request, Some(sampled)))
         } else {
             Box::pin(call::handle(self.unguarded.handler.clone(), request, Some(sampled)))
-        };
-        with_trace_parent(parent, call)
+        }
     }
 }
 
-type BoxedCall<T> = Pin<Box<dyn Future<Output = T> + Send>>;
-
-fn trace_parent(headers: &HeaderMap) -> Option<TraceParent> {
-    TraceParent::parse(find_header(headers, TraceParent::HEADER)?.as_bytes())
+/// A call that fails before its first message has its status in the headers.
+fn code_in_headers(result: &Result<http::Response<Body>, Infallible>) -> Code {
+    let status = result
+        .iter()
+        .find_map(|response| response.headers().get(Status::GRPC_STATUS));
+    status.map_or(Code::Ok, |status| Code::from_bytes(status.as_bytes()))
 }
 
-fn with_trace_parent<T: 'static>(parent: Option<TraceParent>, call: BoxedCall<T>) -> BoxedCall<T> {
-    match parent {
-        Some(parent) => Box::pin(parent.scope(call)),
-        None => call,
+fn code_of_reply(reply: &KvReply) -> Code {
+    match reply {
+        KvReply::Error(status) => status.code(),
+        KvReply::Message(_) | KvReply::Chunked(_) => Code::Ok,
     }
 }

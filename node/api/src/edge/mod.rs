@@ -10,12 +10,14 @@
 //! | [`fast_path`] | serves ordinary KV calls directly from the socket |
 //! | [`connection`], [`http2`], [`grpc`] | serve all other HTTP/2 requests through hyper and tonic |
 //! | [`dispatch`] | routes a gRPC call to its service |
+//! | [`call_trace`] | the trace context and the span of a call |
 //! | [`gateway`], [`origin`] | the JSON gateway; its cross-origin protection |
 //! | [`raw_output`] | lets an HTTP/1.1 response write its own chunks |
 //! | [`request_budget`], [`compression`] | the memory limit for incoming requests; gzip for responses |
 //! | [`stream_window`] | holds back large requests at their clients |
 //! | [`reflection`] | gRPC reflection and health, for generic tools |
 
+mod call_trace;
 pub(crate) mod compression;
 pub(crate) mod connection;
 pub(crate) mod dispatch;

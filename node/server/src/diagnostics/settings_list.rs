@@ -44,6 +44,7 @@ impl SettingsList {
         self.add_debug("log.format", settings.log.format);
         self.add("log.level", &settings.log.level);
         self.add_debug("log.slow_request", settings.log.slow_request);
+        self.add_optional("trace.otlp_endpoint", settings.otlp_endpoint.as_ref());
         self.add_path("audit.file", settings.audit_file.as_deref());
     }
 

@@ -10,6 +10,7 @@ mod metrics;
 mod proxies;
 mod python;
 mod socket;
+mod spans;
 mod tls;
 mod users;
 mod versions;
