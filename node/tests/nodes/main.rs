@@ -69,6 +69,7 @@ mod retries;
 mod self_join;
 mod settings_differences;
 mod shutdown;
+mod slow_write_causes;
 mod snapshot_install;
 mod source_tree;
 mod succession;
