@@ -112,6 +112,9 @@ pub enum KeyspaceRequest {
         /// Whether the leader adapts the weights to the nodes that are lost.
         #[serde(default)]
         adapt: bool,
+        /// The accepted risks. A goal has some only while voters are down.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        accept: Vec<Risk>,
         /// Whether to only validate the request.
         #[serde(default)]
         dry_run: bool,

@@ -218,6 +218,7 @@ pub(crate) fn end_goal_request(name: &str, dry_run: bool) -> KeyspaceRequest {
         survive: None,
         home: None,
         adapt: false,
+        accept: Vec::new(),
         dry_run,
     }
 }

@@ -1,27 +1,29 @@
-//! Reports the quorum systems that a finished change has left, and the failures that they survive.
+//! Reports the quorum systems that a finished change has left, and the failures that they survive: with all voters up,
+//! and now.
 
 use std::fmt::Display;
 use std::thread;
 
 use client::admin::{AdminClient, calls};
 use client::admin_http::{in_keyspace, keyspace_of};
+use client::survey::availability::Availability;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use control::assessment::Assessment;
 use control::fatal_failures::{Effect, fatal_units};
-use control::verdict::{Tolerance, ToleranceCache};
+use control::verdict::{State, Tolerance, ToleranceCache};
 use quorum::resilience::{FailureDomain, FailureUnit};
 use quorum::{Configuration, Phase, QuorumSystem};
 use serde::Serialize;
 use serde_json::{Value, json};
 use settings::keyspace::DEFAULT;
 
-use crate::output::is_json;
+use crate::output::{is_json, print_step_with};
 
 /// How many keyspaces are queried at the same time.
 const MAX_CONCURRENT_QUERIES: usize = 8;
 
 /// What a keyspace has after a change.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Serialize)]
 struct Outcome {
     system: String,
     voters: usize,
@@ -31,13 +33,31 @@ struct Outcome {
     stops_without: Vec<String>,
     /// Those whose loss can lose acknowledged writes.
     loses_writes_with: Vec<String>,
+    now: PresentState,
+}
+
+/// M20: what a keyspace survives with the voters and links that work now.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+struct PresentState {
+    state: State,
+    /// The names of the voters that are down or do not vote.
+    down: Vec<String>,
+    /// The further failures that it survives; `None` if it does not work, or has too many quorums to count.
+    tolerance: Option<Tolerance>,
+}
+
+/// What the replicas of a keyspace report.
+struct PolledKeyspace {
+    name: String,
+    configuration: Configuration,
+    now: PresentState,
 }
 
 /// Returns whether a change affects the quorums, or the failures that they survive.
 pub(super) fn changes_quorums(before: &Configuration, after: &Configuration) -> bool {
     let voters = |configuration: &Configuration| {
         let voters = configuration.members().iter().filter(|member| member.role.votes());
-        Vec::from_iter(voters.map(|it| (it.node, it.role, it.region.clone(), it.zone.clone())))
+        Vec::from_iter(voters.map(|it| (it.node, it.incarnation, it.role, it.region.clone(), it.zone.clone())))
     };
     before.spec() != after.spec() || voters(before) != voters(after)
 }
@@ -52,15 +72,12 @@ pub(super) fn print(nodes: &Endpoints, following: &[String]) {
 
 /// Prints what these keyspaces have now.
 pub(crate) fn print_keyspaces(nodes: &Endpoints, keyspaces: &[String]) {
-    // Programs read the last step of the JSON output, such as `may_switch_off`.
-    if !is_json() {
-        Outcomes::fetch(nodes, keyspaces).print();
-    }
+    Outcomes::fetch(nodes, keyspaces).print();
 }
 
-/// The newest configurations of some keyspaces, with their names.
+/// The present state of some keyspaces.
 #[derive(Default)]
-pub(crate) struct Outcomes(Vec<(String, Configuration)>);
+pub(crate) struct Outcomes(Vec<PolledKeyspace>);
 
 impl Outcomes {
     /// Queries all keyspaces that are not deleted, for a command that cannot tell which ones have changed.
@@ -86,21 +103,21 @@ impl Outcomes {
 
         let addressed = keyspace_of(&live.nodes[0].0).unwrap_or(DEFAULT);
         let (own, others): (Vec<&String>, Vec<&String>) = keyspaces.iter().partition(|name| *name == addressed);
-        let mut configurations = Vec::from_iter(own.into_iter().map(|name| (name.clone(), live.newest().clone())));
+        let mut polled = Vec::from_iter(own.into_iter().map(|name| PolledKeyspace::new(name, &live)));
         for names in others.chunks(MAX_CONCURRENT_QUERIES) {
             thread::scope(|scope| {
                 let queries = names
                     .iter()
-                    .map(|name| scope.spawn(|| fetch_newest(&live, nodes, name)));
+                    .map(|name| scope.spawn(|| fetch_keyspace(&live, nodes, name)));
                 for (&name, query) in names.iter().zip(Vec::from_iter(queries)) {
                     match query.join().ok().flatten() {
-                        Some(configuration) => configurations.push((name.clone(), configuration)),
+                        Some(keyspace) => polled.push(keyspace),
                         None => eprintln!("warning: no replica of the keyspace {name} has reported its quorum system"),
                     }
                 }
             });
         }
-        Outcomes(configurations)
+        Outcomes(polled)
     }
 
     fn unknown(error: &dyn Display) -> Outcomes {
@@ -108,23 +125,25 @@ impl Outcomes {
         Outcomes::default()
     }
 
-    /// Prints the closing lines, unless the output is JSON.
+    /// Prints one step `outcome` for each group of keyspaces that have the same.
     pub(crate) fn print(&self) {
-        if is_json() {
-            return;
-        }
-
-        let configurations = self.0.iter().map(|(name, it)| (name.as_str(), it.clone()));
-        for (outcome, names) in group(&Vec::from_iter(configurations)) {
-            base::println!("{}", outcome.describe(&names));
+        for (outcome, names) in group(&self.0) {
+            print_step_with("outcome", &outcome.describe(&names), outcome.to_json(&names));
         }
     }
 
-    /// Returns `result` as JSON, with the risks that the keyspaces have in the field `warnings`.
+    /// Prints the closing lines of a command whose JSON is one document, which [`Outcomes::add_warnings`] completes.
+    pub(crate) fn print_text(&self) {
+        if !is_json() {
+            self.print();
+        }
+    }
+
+    /// Returns `result` as JSON, with the field `outcomes`, and with the risks of the keyspaces in `warnings`.
     pub(crate) fn add_warnings(&self, result: impl Serialize) -> Value {
         let mut assessment = Assessment::default();
-        for (name, configuration) in &self.0 {
-            assessment.warn_of_present_risks(name, configuration);
+        for keyspace in &self.0 {
+            assessment.warn_of_present_risks(&keyspace.name, &keyspace.configuration);
         }
 
         let mut result = json!(result);
@@ -132,31 +151,58 @@ impl Outcomes {
         if !self.0.is_empty() || result["warnings"].is_null() {
             result["warnings"] = json!(assessment.report(DEFAULT).warnings);
         }
+        result["outcomes"] = Value::from_iter(group(&self.0).iter().map(|(outcome, names)| outcome.to_json(names)));
         result
     }
 }
 
-/// Returns the newest configuration of a keyspace. Only the nodes in `live` are queried, because others may time out.
-fn fetch_newest(live: &ClusterStatus, nodes: &Endpoints, name: &str) -> Option<Configuration> {
+impl PolledKeyspace {
+    fn new(name: &str, live: &ClusterStatus) -> PolledKeyspace {
+        let (configuration, availability) = (live.newest().clone(), Availability::evaluate(live));
+        let unavailable = availability.unavailable();
+        let voters = configuration.members().iter().filter(|member| member.role.votes());
+        let down = voters.filter(|member| unavailable.contains(&member.node));
+
+        let now = PresentState {
+            state: availability.log().state,
+            down: down.map(|member| member.name.clone()).collect(),
+            tolerance: availability.log().tolerance,
+        };
+        PolledKeyspace {
+            name: name.to_owned(),
+            configuration,
+            now,
+        }
+    }
+}
+
+/// Queries a keyspace. Only the nodes in `live` are asked, because others may time out.
+fn fetch_keyspace(live: &ClusterStatus, nodes: &Endpoints, name: &str) -> Option<PolledKeyspace> {
     let endpoints = live.nodes.iter().filter_map(|(node, _)| in_keyspace(node, name).ok());
     let replicas = Endpoints {
         endpoints: endpoints.collect(),
         ..nodes.clone()
     };
-    Some(ClusterStatus::fetch(&replicas).ok()?.newest().clone())
+    Some(PolledKeyspace::new(name, &ClusterStatus::fetch(&replicas).ok()?))
 }
 
 /// Returns each distinct outcome with the names of its keyspaces.
-fn group<'a>(configurations: &[(&'a str, Configuration)]) -> Vec<(Outcome, Vec<&'a str>)> {
+fn group(keyspaces: &[PolledKeyspace]) -> Vec<(Outcome, Vec<&str>)> {
     let mut tolerances = ToleranceCache::default();
     let mut groups: Vec<(Outcome, Vec<&str>)> = Vec::new();
-    for (name, configuration) in configurations {
+    for PolledKeyspace {
+        name,
+        configuration,
+        now,
+    } in keyspaces
+    {
         let outcome = Outcome {
             system: configuration.spec().to_string(),
             voters: configuration.universe().len(),
             tolerance: tolerances.with_all_voters(configuration),
             stops_without: name_fatal_units(configuration, &Phase::BOTH.map(Effect::Stops)),
             loses_writes_with: name_fatal_units(configuration, &[Effect::LosesWrites]),
+            now: now.clone(),
         };
         match groups.iter_mut().find(|(known, _)| *known == outcome) {
             Some((_, names)) => names.push(name),
@@ -189,6 +235,12 @@ fn name_fatal_units(configuration: &Configuration, effects: &[Effect]) -> Vec<St
 }
 
 impl Outcome {
+    fn to_json(&self, keyspaces: &[&str]) -> Value {
+        let mut json = json!(self);
+        json["keyspaces"] = json!(keyspaces);
+        json
+    }
+
     fn describe(&self, keyspaces: &[&str]) -> String {
         let verb = if keyspaces.len() == 1 { "has" } else { "have" };
         let plural = if self.voters == 1 { "" } else { "s" };
@@ -196,6 +248,9 @@ impl Outcome {
         let mut text = format!("{} now {verb} {system} on {voters} voter{plural}", keyspaces.join(", "));
         if let Some(tolerance) = self.tolerance {
             text += &format!(", which {}", describe_tolerance(tolerance));
+            if !self.now.down.is_empty() && tolerance.nodes > 0 {
+                text += ", if all voters are up";
+            }
         }
 
         for (consequence, units) in [
@@ -206,7 +261,31 @@ impl Outcome {
                 text += &format!("\n  it {consequence} {}", units.join(" or "));
             }
         }
+
+        if let Some(now) = self.describe_present_state() {
+            text += &format!("\n  {now}");
+        }
         text
+    }
+
+    /// Returns `None` if the keyspace is not known to survive less than with all voters up.
+    fn describe_present_state(&self) -> Option<String> {
+        let PresentState { state, down, tolerance } = &self.now;
+        let is_lower = tolerance.is_some() && self.tolerance.is_some() && *tolerance != self.tolerance;
+        if down.is_empty() && !is_lower && *state != State::Stopped {
+            return None;
+        }
+
+        let consequence = match tolerance {
+            _ if *state == State::Stopped => "it accepts no writes".to_owned(),
+            None => "it is unknown what it survives; see `synod status`".to_owned(),
+            Some(Tolerance { nodes: 0, .. }) => "the loss of one more node can stop it".to_owned(),
+            Some(tolerance) => format!("it {}", describe_tolerance(*tolerance)),
+        };
+        if down.is_empty() {
+            return Some(format!("right now, {consequence}"));
+        }
+        Some(format!("right now, with {} down, {consequence}", down.join(", ")))
     }
 }
 
@@ -233,15 +312,56 @@ mod tests {
 
     const SIX: &str = "us:a eu:a ap:a us:b eu:b ap:b";
 
+    fn polled(name: &str, system: &str, places: &str) -> PolledKeyspace {
+        let configuration = cluster(system, places);
+        let now = PresentState {
+            state: State::Working,
+            down: Vec::new(),
+            tolerance: ToleranceCache::default().with_all_voters(&configuration),
+        };
+        PolledKeyspace {
+            name: name.to_owned(),
+            configuration,
+            now,
+        }
+    }
+
+    #[test]
+    fn the_last_line_says_what_is_survived_now() {
+        let spare = |nodes| {
+            Some(Tolerance {
+                nodes,
+                zones: nodes,
+                regions: 0,
+            })
+        };
+        for (state, tolerance, expected) in [
+            (State::Working, spare(0), "the loss of one more node can stop it"),
+            (
+                State::Working,
+                spare(1),
+                "it survives the loss of any 1 node or 1 zone, but not of every region",
+            ),
+            (State::Stopped, None, "it accepts no writes"),
+        ] {
+            let mut keyspaces = [polled("default", "majority", SIX)];
+            let down = vec!["n3".to_owned()];
+            keyspaces[0].now = PresentState { state, down, tolerance };
+            let text = group(&keyspaces)[0].0.describe(&["default"]);
+            let ending = format!("1 region, if all voters are up\n  right now, with n3 down, {expected}");
+            assert!(text.ends_with(&ending), "{text}");
+        }
+    }
+
     #[test]
     fn keyspaces_with_the_same_outcome_share_a_line() {
-        let configurations = [
-            ("default", cluster("majority", SIX)),
-            ("orders", cluster("counts 5/2", SIX)),
-            ("users", cluster("majority", SIX)),
-            ("mail", cluster("majority", "us eu?")),
+        let keyspaces = [
+            polled("default", "majority", SIX),
+            polled("orders", "counts 5/2", SIX),
+            polled("users", "majority", SIX),
+            polled("mail", "majority", "us eu?"),
         ];
-        let groups = group(&configurations);
+        let groups = group(&keyspaces);
         assert_eq!(
             Vec::from_iter(groups.iter().map(|(outcome, names)| outcome.describe(names))),
             [

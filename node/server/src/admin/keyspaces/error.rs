@@ -1,6 +1,7 @@
 //! The errors of keyspace requests. Each message includes a suggested fix.
 
 use admin_api::keyspaces::no_quorum_advice;
+use control::assessment::Refusal;
 use engine::requests::RequestError;
 use paxos::{RejectionReason, UnknownOutcome};
 use settings::keyspace::DEFAULT;
@@ -35,6 +36,14 @@ impl KeyspaceError {
             is_lock_lost: false,
             is_outcome_unknown: false,
             reason: reason.to_string(),
+        }
+    }
+
+    /// Returns the error for a change that its assessment does not admit. `command` can accept its risks.
+    pub(super) fn refused(refusal: &Refusal, command: &str) -> KeyspaceError {
+        KeyspaceError {
+            retryable: refusal.is_temporary(),
+            ..KeyspaceError::permanent(refusal.with_advice(&format!("the field `accept` over HTTP, or `{command}`")))
         }
     }
 

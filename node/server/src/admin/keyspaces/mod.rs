@@ -168,11 +168,9 @@ impl KeyspaceAdmin {
                 survive,
                 home,
                 adapt,
+                accept,
                 dry_run,
-            } => self
-                .change_goal(&name, survive, home, adapt, dry_run)
-                .await
-                .map(|()| None),
+            } => self.change_goal(&name, survive, home, adapt, &accept, dry_run).await,
             KeyspaceRequest::Limit { name, writes } => self.limit(&name, writes).await.map(|()| None),
             KeyspaceRequest::SizeLimit { name, bytes } => self.limit_size(&name, bytes).await,
             KeyspaceRequest::ClientCa { name, own } => self.set_client_ca(&name, own).await,

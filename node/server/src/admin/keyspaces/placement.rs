@@ -75,12 +75,8 @@ impl KeyspaceAdmin {
             let mut accepted = [planner.waived_risks(&rule), request.accept].concat();
             // A placement that cannot be reached is never stored.
             accepted.retain(|risk| !Risk::KeyspaceStuck.is_accepted(&[*risk]));
-            assessment.admit(&accepted).map_err(|refusal| KeyspaceError {
-                retryable: refusal.is_temporary(),
-                is_lock_lost: false,
-                is_outcome_unknown: false,
-                reason: refusal.with_advice("the field `accept` over HTTP, or `synod keyspace place`"),
-            })?;
+            let admitted = assessment.admit(&accepted);
+            admitted.map_err(|refusal| KeyspaceError::refused(&refusal, "synod keyspace place"))?;
         }
         let mut version = row.placement.as_ref().map_or(0, |placed| placed.version);
         if !request.dry_run && !is_in_place(row, &rule) {
