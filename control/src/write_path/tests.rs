@@ -125,7 +125,7 @@ fn a_retransmission_is_named_only_if_the_link_has_lost_packets() {
 #[test]
 fn a_pause_is_told_from_a_slow_link_and_from_a_slow_disk() {
     assert_named(&paused("n2"), |model| model.pause = Some((2, 5 * MS, 800 * MS)));
-    assert_named(&paused("n1"), |model| model.pause = Some((1, 30 * MS, 800 * MS)));
+    assert_named(&paused("n1"), |model| model.pause = Some((1, 50, 800 * MS)));
     assert_named(&paused("n2"), |model| {
         model.syncs.insert(2, 10 * MS);
         model.pause = Some((2, 25 * MS, 800 * MS));
