@@ -35,14 +35,6 @@ pub(super) fn parse<L: Parser>() -> Result<L, ExitCode> {
 }
 
 fn print_usage_error(error: &Error) {
-    // clap repeats arguments as they are, and its colours cannot be told from their control characters.
-    if std::env::args_os().any(|word| word.to_string_lossy().contains(is_unprintable)) {
-        eprint!("{error}");
-    } else {
-        // A failed write to standard error cannot be reported.
-        _ = error.print();
-    }
-
     let text = match error.kind() {
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => "error: a subcommand or argument is missing".to_owned(),
         _ => error.to_string(),
@@ -51,6 +43,15 @@ fn print_usage_error(error: &Error) {
         .lines()
         .take_while(|line| !line.starts_with("Usage: ") && !line.starts_with("For more "));
     let summary = Vec::from_iter(lines.map(str::trim).filter(|line| !line.is_empty())).join(" ");
+
+    // clap repeats arguments as they are, and its colours cannot be told from their control characters.
+    if std::env::args_os().any(|word| word.to_string_lossy().contains(is_unprintable)) {
+        base::eprintln!("{summary}");
+    } else {
+        // A failed write to standard error cannot be reported.
+        _ = error.print();
+    }
+
     set_format(requested_format(std::env::args_os()));
     print_failure_json(&anyhow!(summary));
 }

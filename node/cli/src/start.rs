@@ -18,7 +18,7 @@ use transport::wire::VersionRange;
 use super::bootstrap::BootstrapMode;
 use super::environment::environment;
 use super::log_output::{JsonWriter, text_fields};
-use super::output::{invalid_usage, print_error};
+use super::output::{self, invalid_usage, print_error};
 use super::warning_layer::WarningLayer;
 
 /// The error of a start without settings.
@@ -182,6 +182,7 @@ fn should_bootstrap(arguments: &Arguments, settings: &Settings) -> Result<bool> 
 /// failing disk (A5). A normal exit would destroy RocksDB's global objects while those threads use them, which
 /// sometimes crashes the process with a signal.
 fn exit_immediately(code: i32) -> ! {
+    output::flush();
     signal_hook::low_level::exit(code)
 }
 

@@ -29,7 +29,9 @@ fn install() -> std::io::Result<()> {
         }
     };
     std::thread::Builder::new().name("signals".to_owned()).spawn(move || {
-        archive::remove_temporary_files_and_exit(128 + runtime.block_on(received).as_raw_value());
+        let signal = runtime.block_on(received);
+        crate::output::flush();
+        archive::remove_temporary_files_and_exit(128 + signal.as_raw_value());
     })?;
     Ok(())
 }

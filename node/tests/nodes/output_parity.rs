@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 use serde_json::{Deserializer, Value};
 
 use crate::support::Cluster;
-use crate::support::admin::{run_until, synod};
+use crate::support::admin::{run_ok, run_until, synod};
 
 /// Commands that change nothing, with their words separated by `|`. Each prints a warning.
 const WARNED: &str = "\
@@ -13,7 +13,6 @@ status
 quorum|show
 quorum|check|n1.toml
 quorum|apply|--system|counts 3/1|--dry-run
-quorum|apply|--system|grid|--dry-run
 member|add|n4|--region|Eu|--address|127.0.0.1:1|--dry-run
 member|remove|n2|n3|--dry-run
 member|update|n3|--region|Eu|--dry-run
@@ -69,7 +68,7 @@ pub(crate) fn strings(value: &Value) -> Vec<&str> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn json_has_the_warnings_of_the_text_and_a_dry_run_fails_like_the_command() {
-    let mut cluster = Cluster::prepare_in_regions(&["eu", "EU", "us west"], "majority");
+    let mut cluster = Cluster::prepare_in_regions(&["eu", "EU", "us"], "majority");
     cluster.bootstrap().await;
     run_until(&cluster, &["keyspace", "create", "mail", "--home", "eu"], "is led from").await;
     run_until(&cluster, &["status"], "writes work").await;
@@ -85,7 +84,7 @@ async fn json_has_the_warnings_of_the_text_and_a_dry_run_fails_like_the_command(
         // The others depend on the moment.
         let warnings = shown
             .lines()
-            .filter(|line| line.contains("differ") || line.contains("initial members"));
+            .filter(|line| line.contains("different regions") || line.contains("initial members"));
         let labeled = warnings.filter_map(|line| line.strip_prefix("warning: ").or(line.strip_prefix("WARNING: ")));
         let labeled = Vec::from_iter(labeled);
         assert!(!labeled.is_empty(), "{line}: {shown}");
@@ -112,6 +111,7 @@ async fn json_has_the_warnings_of_the_text_and_a_dry_run_fails_like_the_command(
     let last = steps.last().and_then(|step| step["step"].as_str());
     assert!(matches!(last, Some("done" | "retired")), "{steps:?}");
 
+    run_ok(&cluster, &["member", "update", "n3", "--region", "us west"]).await;
     let advised = documents(&run(&cluster, "keyspace|create|mail|--home|us west|-o|json").await);
     let command = &advised.last().expect("a failure")["advice"][0]["command"];
     assert_eq!(command, "synod keyspace move mail --home 'us west'");

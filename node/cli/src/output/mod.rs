@@ -141,9 +141,14 @@ pub(crate) fn write_json(json: impl Display) {
     base::output::write_stdout_unescaped(&escape_lines(&format!("{json}\n")));
 }
 
+/// Writes the JSON that waits for the end of the command. Whatever exits the process directly must call this.
+pub(crate) fn flush() {
+    write_stream(JsonStream::flush);
+}
+
 /// Writes the remaining output, and returns the exit code of a command that has finished with `code`.
 pub(crate) fn finish(code: ExitCode) -> ExitCode {
-    write_stream(JsonStream::flush);
+    flush();
     base::output::finish(code)
 }
 
@@ -155,8 +160,7 @@ pub(crate) fn print_step(step: &str, text: &str) {
 /// Like [`print_step`], and adds the object `fields` to the JSON. A step has `advice` only if its text gives any.
 pub(crate) fn print_step_with(step: &str, text: &str, fields: Value) {
     if is_json() {
-        let unindented = Vec::from_iter(text.lines().map(str::trim_start)).join("\n");
-        write_step(step, text, &unindented, fields);
+        write_step(step, text, &unindent(text), fields);
     } else {
         base::println!("{text}");
     }
@@ -170,6 +174,10 @@ pub(crate) fn print_report(step: &str, text: &str, summary: &str, mut fields: Va
     } else {
         base::println!("{text}");
     }
+}
+
+fn unindent(text: &str) -> String {
+    Vec::from_iter(text.lines().map(str::trim_start)).join("\n")
 }
 
 fn write_step(step: &str, text: &str, summary: &str, mut fields: Value) {
@@ -214,7 +222,7 @@ pub(crate) fn print_failure_json(error: &Error) {
 pub(crate) fn failure_json(error: &Error) -> Value {
     let risks = error.downcast_ref().map(UnacceptedRisksError::names);
     let text = format!("{error:#}");
-    let mut line = json!({ "step": "failed", "text": text, "risks": risks.unwrap_or_default() });
+    let mut line = json!({ "step": "failed", "text": unindent(&text), "risks": risks.unwrap_or_default() });
     let mut shown = vec![text.as_str()];
     if let Some(UnacceptedRisksError { keyspaces, reasons, .. }) = error.downcast_ref() {
         line["keyspaces"] = json!(keyspaces);
