@@ -11,6 +11,8 @@ The round trips are 70, 152 and 204 ms. Virginia leads, and clients write there 
 The setups are `direct`, with a node in each region; `relays`, with two nodes each in Ireland and Tokyo, of which one
 forwards proposals to the other; and `skewed`, which also has clocks that differ by minutes and run at different rates.
 
+The machine must be otherwise idle, because a lack of CPU time slows writes too.
+
 Examples, as root:
   ./dev trial slow-writes                      both parts, in about 25 minutes
   ./dev trial slow-writes --parts faults --setups relays --faults loss,pause
@@ -104,6 +106,10 @@ class Stage(Far, Synod):
         report = fetch(f"http://{self.hosts[-1]}:{self.pages[-1]}/v1/slow-writes?writes=true", timeout=10)
         return [write for write in reversed(report["writes"]) if write["age_ms"] / 1000 < asked - since]
 
+    def is_calm(self) -> bool:
+        time.sleep(1)
+        return not self.explanations(time.monotonic() - CALM_SECONDS / 2)
+
     def named_causes(self) -> list[str]:
         """Returns the lines of `synod status` about slow writes."""
         command = [self.arguments.synod, "status", "--endpoints", self.admin_endpoints()]
@@ -187,6 +193,7 @@ def check_fault(stage: Stage, setup: str, fault: Fault) -> bool:
     """Judges the first explanations after the injection, and prints a row."""
     wanted = stage.arguments.explanations
     time.sleep(CALM_SECONDS)
+    stage.wait_until("no write is slow without a fault, which needs an idle machine", stage.is_calm, FAULT_SECONDS)
     if stage.leader() != 0:
         raise stage.failure(f"the leader has changed before the fault {fault.kind}")
     with fault.inject():
