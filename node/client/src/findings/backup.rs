@@ -61,6 +61,21 @@ pub fn condition_of(keyspace: &KeyspaceSummary, live: &ClusterStatus) -> Option<
     keyspace.backup.as_ref().map(condition).or_else(unknown)
 }
 
+/// Downgrades the good `condition` of a keyspace's backup if a follower could not continue it.
+#[must_use]
+pub fn with_followers(condition: Condition, keyspace: &str, survey: &Survey<'_>) -> Condition {
+    let failures = survey.settings.iter().flat_map(|settings| &settings.bucket_errors);
+    let failures = failures.filter(|failure| failure.keyspaces.contains(keyspace));
+    let nodes = Vec::from_iter(failures.map(|failure| failure.node.as_str()));
+    if nodes.is_empty() || condition.level != Level::Good {
+        return condition;
+    }
+    Condition::new(
+        Level::Warn,
+        format!("archiving would fail if {} led", nodes.join(" or ")),
+    )
+}
+
 fn is_unknown(keyspace: &KeyspaceSummary, live: &ClusterStatus) -> bool {
     keyspace.status.is_none()
         && match backup_of(&keyspace.listing) {

@@ -32,7 +32,10 @@ pub(super) fn find(survey: &Survey<'_>) -> Vec<Finding> {
         )
     });
     let lines = describe(keyspaces, &running).into_iter();
-    Vec::from_iter(lines.map(|text| Finding::new(Level::Bad, "Acknowledged writes are at risk.", text)))
+    Vec::from_iter(lines.map(|text| match survey.isolated_node() {
+        Some(_) => Finding::warning("If the other nodes have failed.", text),
+        None => Finding::new(Level::Bad, "Acknowledged writes are at risk.", text),
+    }))
 }
 
 /// Returns a line for each set of missing nodes that contains a phase 2 quorum of keyspaces that have stopped. Each

@@ -4,8 +4,15 @@ use control::verdict::{Compliance, LinkVerdict, Reason, State, Verdict};
 
 use super::{Finding, Level, Survey, Vantage};
 use crate::survey::keyspaces::{GOAL_UNMET, KeyspaceHealth, KeyspaceSummary};
+use crate::survey::verdict::abbreviate;
 
 pub(super) fn of(survey: &Survey<'_>, findings: &[Finding]) -> Finding {
+    if let Some(own) = survey.isolated_node() {
+        let peers = own.members.iter().filter(|member| member.node != own.node);
+        let peers = abbreviate(&Vec::from_iter(peers.map(|peer| peer.name.clone())));
+        let text = format!("writes at this node do not work; UNKNOWN whether they work at {peers}");
+        return Finding::new(Level::Bad, "This node is isolated.", text);
+    }
     let worst = findings.iter().min_by_key(|finding| finding.level);
     let (level, title) = match (assess(survey), worst.filter(|worst| worst.level <= Level::Warn)) {
         ((Level::Good, _), Some(worst)) => (worst.level, worst.title),
@@ -15,9 +22,6 @@ pub(super) fn of(survey: &Survey<'_>, findings: &[Finding]) -> Finding {
 }
 
 fn assess(survey: &Survey<'_>) -> (Level, &'static str) {
-    if survey.vantage == Vantage::Node && survey.isolated_node().is_some() {
-        return (Level::Bad, "This node is isolated.");
-    }
     match survey.verdict {
         Ok(verdict) if verdict.state == State::Working => assess_working(survey, verdict),
         Ok(verdict) if verdict.state == State::Stopped => (Level::Bad, title_of_stopped(verdict)),

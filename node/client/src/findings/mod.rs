@@ -160,7 +160,7 @@ impl Survey<'_> {
         keyspace_of(&self.live.nodes[0].0)
     }
 
-    /// Returns the status of the only node that has responded, if it has peers and reaches none of them.
+    /// Returns the status of the node that has made the survey, if it has peers and reaches none of them.
     fn isolated_node(&self) -> Option<&NodeStatus> {
         let [(_, status)] = &self.live.nodes[..] else {
             return None;
@@ -173,6 +173,6 @@ impl Survey<'_> {
         let is_alone = peers.peek().is_some() && peers.all(|peer| !peer.connected);
         // The lost nodes of a recovery are known to be gone.
         let is_in_service = status.may_stop.is_none() && status.recovery.is_none();
-        (is_alone && is_in_service && !status.can_commit()).then_some(status)
+        (self.vantage == Vantage::Node && is_alone && is_in_service && !status.can_commit()).then_some(status)
     }
 }

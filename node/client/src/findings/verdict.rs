@@ -37,7 +37,7 @@ pub(super) fn find(survey: &Survey<'_>) -> Vec<Finding> {
 
 /// Says what to check first if a node cannot tell whether the others work.
 fn isolation(survey: &Survey<'_>) -> Option<Finding> {
-    let name = &survey.isolated_node().filter(|_| survey.vantage == Vantage::Node)?.name;
+    let name = &survey.isolated_node()?.name;
     let text = format!(
         "{name} reaches no other node, so it cannot tell whether they work. First check the network and the firewall of \
          {name}, and open the console of another node. Then run `synod status` on a machine that should reach all nodes"

@@ -183,4 +183,14 @@ async fn a_viewer_reads_keys_in_the_console_only_as_a_user_and_denials_are_audit
     );
     let read = send(node, &both, "POST /console/v3/kv/range", &range.to_string()).await;
     assert_eq!(read.expect("a response").0, 200);
+
+    let call = async |tokens: &str, path: &str| {
+        let response = send(node, tokens, &format!("POST /console/v3/{path}"), &range.to_string()).await;
+        response.expect("a response")
+    };
+    let (_, session) = call(&both, "session").await;
+    assert!(session.contains(r#""user":"root""#), "{session}");
+    assert_eq!(call(&both.replace(&viewer, FILE_TOKEN), "kv/range").await.0, 401);
+    assert_eq!(call(&both, "auth/logout").await.0, 200);
+    assert_eq!(call(&both, "kv/range").await.0, 401);
 }

@@ -62,7 +62,7 @@ pub(super) fn describe_keyspaces(observation: &Observation, verdict: &Verdict) -
     if verdict.tolerance.is_some() {
         add(
             Level::Note,
-            format!("After that, {}.", describe_slack(verdict.tolerance)),
+            format!("With these nodes down, {}.", describe_slack(verdict.tolerance)),
         );
     }
     lines

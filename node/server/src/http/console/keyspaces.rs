@@ -57,7 +57,13 @@ impl KeyspaceRow {
                 .and_then(|status| status.take_over.as_ref())
                 .map(ToString::to_string),
             abstentions: judged.map(describe_abstentions).unwrap_or_default(),
-            unserved: unserved.and_then(|local| local.unserved.clone()),
+            unserved: unserved.and_then(|local| {
+                // The entry of a remote keyspace assumes that no replica has responded.
+                let elsewhere = local
+                    .remote
+                    .then(|| format!("it is placed on {}", local.members.join(", ")));
+                elsewhere.or_else(|| local.unserved.clone())
+            }),
             failed: unserved.is_some_and(|local| local.members.iter().any(|member| member == node)),
         }
     }

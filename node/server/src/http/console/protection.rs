@@ -26,13 +26,14 @@ pub(super) fn list(survey: &Survey<'_>) -> Vec<Protection> {
     let archived = backup::of_log(survey.live);
     let default = Protection {
         backup: archived.cloned(),
-        backup_state: archived.map(backup::condition),
+        backup_state: archived.map(|it| backup::with_followers(backup::condition(it), DEFAULT, survey)),
         ..Protection::of(survey, DEFAULT, Some(survey.live.most_current()))
     };
     let others = survey.keyspaces.iter().skip(1).map(|keyspace| Protection {
         home: keyspace.home.clone(),
         backup: keyspace.backup.clone(),
-        backup_state: backup::condition_of(keyspace, survey.live),
+        backup_state: backup::condition_of(keyspace, survey.live)
+            .map(|it| backup::with_followers(it, &keyspace.name, survey)),
         placement_state: placement_condition(&keyspace.listing),
         ..Protection::of(survey, &keyspace.name, keyspace.status.as_ref())
     });

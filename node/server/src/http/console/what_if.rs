@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use base::shell::option;
+use base::shell::quote;
 use client::findings::{Condition, Level};
 use client::survey::availability::Availability;
 use client::survey::leadership::leader_command;
@@ -223,7 +223,7 @@ impl SystemRow {
             .map(|member| &member.region);
         let relocation = region.and_then(|region| leader_command(DEFAULT, configuration, &input.leadership, region));
         let is_moved = relocation.is_some();
-        let apply = format!("synod quorum apply {} --dry-run", option("--system", &system));
+        let apply = format!("synod quorum apply --system {} --dry-run", quote(&system));
         match input.predict(configuration.spec(), leader.filter(|_| is_moved), gone) {
             Ok(told) => SystemRow {
                 system,
