@@ -11,8 +11,8 @@ export class Cluster {
   #relays = [];
 
   /**
-   * Starts a node in each of `regions`; they are named n1, n2 and so on. With `relayed`, their links can be cut. With
-   * `certificates`, the client port and the admin port require TLS and a client certificate.
+   * Starts a node in each of `regions`, which may have a zone after a comma. The nodes are named n1, n2 and so on.
+   * With `relayed`, their links can be cut. With `certificates`, both ports require a client certificate.
    */
   static async start(regions, { relayed = false, certificates = false } = {}) {
     const cluster = new Cluster();

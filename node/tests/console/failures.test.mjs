@@ -61,20 +61,14 @@ test("the loss of a region that commits alone names the risk for acknowledged da
   await using cluster = await Cluster.start(["us-east-1", "us-east-1", "eu-west-1", "eu-west-1", "ap-northeast-1"]);
   const page = await open(cluster.page(2));
   await headline(page, HEALTHY);
-  await cluster.run(
-    "quorum",
-    "apply",
-    "--system",
-    "weighted 4/4 of (1=2, 2=2, 3, 4, 5)",
-    "--accept-risk",
-    "one-region",
-  );
+  const risks = ["--accept-risk", "one-region", "--accept-risk", "one-zone"];
+  await cluster.run("quorum", "apply", "--system", "weighted 4/4 of (1=2, 2=2, 3, 4, 5)", ...risks);
   await says(summary(page), /losing us-east-1 can lose acknowledged data/);
   await inspect(page, "accepted-risk", "header", "#verdict");
 
   await cluster.kill(0, 1);
   await headline(page, "Writes have stopped.");
-  await says(summary(page), "Acknowledged writes may be lost.");
+  await says(summary(page), "Acknowledged writes are at risk.");
   await says(summary(page), /synod recover/);
   await inspect(page, "region-lost", "header", ".stage");
   assert.doesNotMatch(await page.locator("main").textContent(), /data is (safe|kept)/);
@@ -87,8 +81,8 @@ test("the loss of a region that commits alone names the risk for acknowledged da
 });
 
 test("a failing backup is named on a node without a replica of its keyspace", async () => {
-  await using cluster = await Cluster.start(["us", "eu", "ap"]);
-  const page = await open(cluster.page(2));
+  await using cluster = await Cluster.start(["us,a", "us,b", "eu", "ap"]);
+  const page = await open(cluster.page(3));
   await headline(page, HEALTHY);
   await says(page, "Continuous backup is off.");
   const archive = cluster.file("archive");
@@ -100,15 +94,14 @@ test("a failing backup is named on a node without a replica of its keyspace", as
     "orders",
     ...placement,
     "--accept-risk",
-    "one-node-stops",
-    "--accept-risk",
-    "one-zone-stops",
+    "one-region",
     "--accept-risk",
     "one-region-stops",
   );
   await put(cluster.nodes[0].orders, "order", "1");
   const row = page.locator("#backup tbody tr", { hasText: "orders" });
   await row.locator("td.good").waitFor();
+  await headline(page, HEALTHY);
 
   // A file in the place of the directory stops even root from writing.
   await until("the archive is replaced", async () => {
@@ -119,7 +112,7 @@ test("a failing backup is named on a node without a replica of its keyspace", as
   await put(cluster.nodes[0].orders, "order", "2");
   await row.locator("td.bad").waitFor();
   await says(summary(page), /backup.*orders|orders.*backup/);
-  assert.notEqual(await page.locator("h1").textContent(), HEALTHY);
+  await headline(page, "The backup fails.");
   await inspect(page, "backup-fails", "header", "#keyspaces");
   await inspect(page, "backup-fails-table", "#backup");
 });
@@ -143,6 +136,6 @@ test("different settings, an expiring certificate and a full disk are named", as
   if (bavail * bsize >= 2 ** 40) return;
   await cluster.restart(1, "storage.reserve_bytes=1024GiB");
   await says(page.locator("#nodes"), "does not vote: its disk is full");
-  await says(summary(page), /n2.*disk is full/);
+  await says(summary(page), "DISK FULL on n2");
   await inspect(page, "disk-full", "header", "#verdict");
 });

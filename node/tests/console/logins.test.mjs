@@ -122,16 +122,16 @@ test("a new password empties the page", async () => {
 
 test("a cluster that requires client certificates shows all its nodes, and keys", async () => {
   await using closed = await Cluster.start(["us", "eu", "ap"], { certificates: true });
-  const options = { ignoreHTTPSErrors: true };
-  await assert.rejects(open(closed.page(1), options), /ERR_|certificate/);
 
   const certificate = {
     origin: closed.origin(1),
     certPath: closed.file("ca/client-ann.pem"),
     keyPath: closed.file("ca/client-ann.key"),
   };
-  const page = await open(closed.page(1), { ...options, clientCertificates: [certificate] });
+  const page = await open(closed.page(1), { ignoreHTTPSErrors: true, clientCertificates: [certificate] });
   await headline(page, "The cluster is healthy.");
+  // The browser presents its certificate only to this node.
+  await assert.rejects(page.request.get(closed.page(0)), /certificate required|ECONNRESET|EPIPE|socket hang up/);
   const all = (selector, pattern) => async () =>
     (await page.locator(selector).allTextContents()).filter((text) => pattern.test(text)).length === 3;
   await until("each node reports its version", all('#nodes [data-name="version"]', /^\d/));

@@ -99,7 +99,7 @@ test("a refresh keeps the keyboard's focus", async () => {
   });
   const targets = [
     page.getByRole("link", { name: "orders" }),
-    page.getByRole("region", { name: "Quorum systems" }),
+    page.getByRole("region", { name: "Quorum systems", exact: true }),
     button(page, /^eu-west-1-1, /),
   ];
   for (const target of targets) {
@@ -156,7 +156,7 @@ test("the summary and the simulation cover a keyspace in other regions, and the 
   const page = await open(demo.page(0));
   await says(page.locator("#verdict"), /any 1 node.*orders/);
   await clickRegion(page, "eu-west-1");
-  await says(page, "Writes stop in 1 of 2 keyspaces.");
+  await says(page, "Writes stop in 1 of 2 keyspaces: orders.");
   const rows = page.locator("#keyspaces tbody tr");
   assert.match(await rows.first().textContent(), /^orders.*would stop/);
   await picture(page, "keyspaces", { fullPage: true, clip: { x: 0, y: 0, width: WIDE.width, height: 1200 } });
@@ -174,8 +174,8 @@ test("dead nodes are named", async () => {
   await says(page.locator("#goals"), "ap-northeast-1 counts as lost");
   await picture(page, "down");
   await demo.run("synod keyspace place orders --regions eu-west-1,us-east-1 --backup none --accept-risk one-region");
-  await says(page.locator("#placement"), "ap-northeast-1 has not erased its copy");
-  await says(page.locator("#verdict"), /not erased/);
+  await says(page.locator("#placement"), "not erased yet on ap-northeast-1");
+  await says(page.locator("#verdict"), /NOT ERASED YET on ap-northeast-1/);
   demo.kill(2);
   demo.kill(3);
   await says(page.locator("#verdict"), /[12] of 2 keyspaces ha(s|ve) stopped: eu-west-1 .* down/);

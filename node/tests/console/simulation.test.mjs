@@ -104,9 +104,15 @@ test("the predicted successor leads after the leader is killed", async () => {
   await button(page, "Reset simulation").click();
   demo.kill(0);
   await says(page.locator("#waits"), "us-east-1-2 leads.");
+  await button(page, /^us-east-1-1, does not respond/).waitFor();
+  await says(page.locator("#waits"), /The last commit waited for eu-west-1/);
   // The leader's region has no second node to which a round trip could be measured.
   await until("all latencies are known", async () =>
     /^([\d.]+ m?s,?){3}$/.test(String(await page.locator(".waits b").allTextContents())),
+  );
+  await until(
+    "the latencies of reads are known",
+    async () => !(await page.locator("#reads").textContent()).includes("?"),
   );
   await inspect(page, "successor-leads", "header", ".stage");
 });

@@ -7,7 +7,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import { promisify } from "node:util";
 
 /** How long anything may take before the test gives up on it. */
-export const TIMEOUT = 120_000;
+export const TIMEOUT = 1000 * (process.env.WAIT_SECONDS ?? 120);
 
 export async function until(what, condition) {
   let cause;

@@ -19,7 +19,7 @@ const parts = Object.fromEntries(
 
 /** The last state of the cluster. */
 let cluster = null;
-/** The `keyspace` and `prefix` of the search, with a `listing` and the opened key's `history`, or a `failure`. */
+/** The `keyspace` and `prefix` to search, with a `listing` and the `opened` key's `history`, or a `failure`. */
 let search = null;
 /** Identifies the read in progress. The results of all others are ignored. */
 let reading = null;
@@ -60,15 +60,22 @@ async function update(read) {
   if (failure) onRefusal(keyspace, failure);
   reading = null;
   search = failure ? { keyspace, prefix, failure } : { ...search, failure: null, ...fields };
+  // This read may have replaced that of the opened key.
+  search.opened = search.history?.key;
   if (failure) showFailure(parts.login, keyspace, failure, start);
   else parts.login.replaceChildren();
   show();
 }
 
+function open(key) {
+  search = { ...search, opened: key, history: null };
+  show();
+  update(async ({ keyspace }) => ({ history: await readVersions(keyspace, key) }));
+}
+
 function entry(kv) {
   const key = fromBase64(kv.key);
-  const open = () => update(async ({ keyspace }) => ({ history: await readVersions(keyspace, kv.key) }));
-  const attributes = { type: "button", click: open, "aria-current": search.history?.key === kv.key && "true" };
+  const attributes = { type: "button", click: () => open(kv.key), "aria-current": search.opened === kv.key && "true" };
   const label = [
     html("code", { class: "key-name" }, keyText(key)),
     html("small", null, count(Number(kv.version), "version")),
@@ -92,11 +99,11 @@ function listingPane({ user, permitted, kvs, unread, total, freshness }) {
 }
 
 function show() {
-  const { listing, history, failure } = search ?? {};
+  const { listing, opened, history, failure } = search ?? {};
   const older = () => update(async ({ keyspace }) => ({ history: await readOlderVersions(keyspace, history) }));
   const progress = search && !failure && html("p", { class: "quiet", role: "status" }, "Reading …");
   draw(parts.keys, listing ? listingPane(listing) : progress);
-  draw(parts.versions, history && versionsPane(history, older));
+  draw(parts.versions, history ? versionsPane(history, older) : opened && progress);
 }
 
 function clear() {

@@ -24,11 +24,12 @@ const LINK_KINDS = { detoured: "link down, with a detour", severed: "link down, 
 const failedLinks = (view) => view.verdict?.failed_links ?? [];
 const linkKind = ({ via }) => (via.length ? "detoured" : "severed");
 
-/** Returns the leader and the voters of the last commit, or the predicted ones if failures are simulated. */
+/** Returns the leader and the voters of the last commit, or else the predicted ones. */
 function quorum({ view, gone, told }) {
   if (view.outdated) return { leader: null, voters: [] };
-  if (gone.size || !view.now.writes) return { leader: told?.leader, voters: told?.quorum ?? [] };
-  return { leader: view.leader, voters: view.last_commit?.voters ?? told?.quorum ?? [] };
+  if (!gone.size && view.now.writes && view.last_commit)
+    return { leader: view.leader, voters: view.last_commit.voters };
+  return { leader: gone.size ? told?.leader : view.leader, voters: told?.quorum ?? [], isPredicted: true };
 }
 
 /** An SVG button that works with the mouse and the keyboard. */
@@ -121,10 +122,10 @@ function region({ name, title, members, x, y, width, height }, subtitle, gone, t
 }
 
 function legend(scene, hasLabels) {
-  const { view, gone } = scene;
+  const { view } = scene;
   const shown = new Set([scene.leader && "leads", ...view.members.map((member) => kindOf(member, scene))]);
   const links = new Set(failedLinks(view).map(linkKind));
-  const names = gone.size ? { ...KINDS, voted: "would vote first" } : KINDS;
+  const names = scene.isPredicted ? { ...KINDS, voted: "would vote first" } : KINDS;
   return [
     Object.entries(names).map(([kind, text]) => shown.has(kind) && html("span", { class: `key ${kind}` }, text)),
     [...links].map((kind) => html("span", { class: `key link ${kind}` }, LINK_KINDS[kind])),

@@ -11,7 +11,7 @@ const MAX_NAMES = 3;
 /** Shorter stages are not listed. */
 const MIN_STAGE_MICROS = 500;
 
-const HEADS = ["Cause", "Writes", "Median", "Expected", "Last", "At", "Keyspaces"];
+const HEADS = ["cause", "writes", "median", "expected", "last", "at", "keyspaces"];
 
 function describeCause({ kind, node, between }) {
   const texts = {

@@ -14,14 +14,14 @@ const paragraph = (line) =>
     line.split(/`([^`]+)`/).map((part, index) => (index % 2 ? html("code", null, part) : part)),
   );
 
-function finding({ level, title, lines }) {
+function finding({ level, title, lines }, hasTitle = true) {
   const [first, rest] = [lines.slice(0, MAX_LINES), lines.slice(MAX_LINES)];
   const more =
     rest.length > 0 && html("details", null, html("summary", null, `${rest.length} more`), rest.map(paragraph));
   return html(
     "div",
     { class: `finding ${level}`, "data-key": title },
-    html("h2", null, title),
+    hasTitle && html("h2", null, title),
     first.map(paragraph),
     more,
   );
@@ -33,10 +33,20 @@ function findings({ health, risks }) {
   return html(
     "div",
     { class: "findings", "data-key": "findings" },
-    urgent.map(finding),
+    urgent.map((one) => finding(one, one.title !== health.title)),
     risks.length > 0 &&
-      finding({ level: "warn", title: "Risks of the quorum system", lines: risks.map((risk) => `${capital(risk)}.`) }),
-    notes.length > 0 && html("details", null, html("summary", null, "More from synod status"), notes.map(finding)),
+      finding({
+        level: "warn",
+        title: "The quorum system has a risk.",
+        lines: risks.map((risk) => `${capital(risk)}.`),
+      }),
+    notes.length > 0 &&
+      html(
+        "details",
+        null,
+        html("summary", null, "More from synod status"),
+        notes.map((one) => finding(one)),
+      ),
   );
 }
 
@@ -93,7 +103,7 @@ export function showVerdict(root, view) {
       "div",
       { class: `say ${level}` },
       html("h1", null, title),
-      paragraph(text),
+      paragraph(`${capital(text)}.`),
       change,
       level === "bad" && otherConsoles(view),
     ),

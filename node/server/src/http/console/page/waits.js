@@ -9,7 +9,7 @@ function reason(view, gone, told) {
   if (!leader)
     return told.writes && gone.size
       ? "The next leader depends on round trips that are not measured."
-      : "There is no leader, so nothing is committed.";
+      : "Without a leader, this node commits nothing.";
   if (!told.writes) return `${leader} leads, and too few nodes vote to commit anything.`;
   if (gone.size && told.candidates.length > 1)
     return `One of ${list(told.candidates.map(({ node }) => name(node)))} would lead.`;
