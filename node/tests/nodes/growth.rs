@@ -271,7 +271,7 @@ async fn the_guide_grows_and_moves_a_tls_cluster_without_losing_a_write() {
         admin.await_members();
         if line == "synod member promote n4 n5 n6" {
             admin.assert_rejected("synod member promote n4", line);
-            admin.assert_rejected("synod quorum apply --system grid", &format!("{line} --system 'grid'"));
+            admin.assert_rejected("synod quorum apply --system grid", &format!("{line} --system grid"));
         } else if line.starts_with("synod member update n4") {
             let (command, process) = admin.nodes.remove(&4).expect("it runs");
             drop(process);

@@ -106,15 +106,20 @@ async fn json_has_the_warnings_of_the_text_and_a_dry_run_fails_like_the_command(
         assert_eq!(error(&dry), error(&real), "{line}");
     }
 
-    // The keyspace follows the change, so the command waits for it at the end.
-    let steps = documents(&run(&cluster, "member|update|n3|--client-url|http://n3:1|-o|json").await);
-    let last = steps.last().and_then(|step| step["step"].as_str());
-    assert!(matches!(last, Some("done" | "retired")), "{steps:?}");
-
     run_ok(&cluster, &["member", "update", "n3", "--region", "us west"]).await;
     let advised = documents(&run(&cluster, "keyspace|create|mail|--home|us west|-o|json").await);
     let command = &advised.last().expect("a failure")["advice"][0]["command"];
     assert_eq!(command, "synod keyspace move mail --home 'us west'");
+
+    // The change ends with a wait for the keyspaces, and only the join document follows it.
+    let steps = documents(&run(&cluster, "member|add|n4|--region|eu|--address|127.0.0.1:1|-o|json").await);
+    let [.., change, document] = &steps[..] else {
+        panic!("{steps:?}");
+    };
+    assert!(
+        change["step"] != "waiting" && document["step"] == "document",
+        "{steps:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

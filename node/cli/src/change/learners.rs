@@ -158,22 +158,16 @@ mod tests {
     fn the_advised_command_makes_the_requested_change_too() {
         let promote = "synod member promote n4 n5 n6";
         for (found, rest) in [
-            (command("grid", None, |_| {}), "--system 'grid'"),
-            (
-                command("grid", None, |all| all[3].role = Role::Voter),
-                "--system 'grid'",
-            ),
-            (
-                command("grid", Some(("a", true)), |_| {}),
-                "--keyspace a --system 'grid'",
-            ),
+            (command("grid", None, |_| {}), "--system grid"),
+            (command("grid", None, |all| all[3].role = Role::Voter), "--system grid"),
+            (command("grid", Some(("a", true)), |_| {}), "--keyspace a --system grid"),
             (
                 command("majority", None, |all| drop(all.remove(0))),
-                "--remove n1 --system 'majority'",
+                "--remove n1 --system majority",
             ),
             (
                 command("majority", None, |all| drop(all.drain(..3))),
-                "&& synod member remove n1 n2 n3 --system 'majority'",
+                "&& synod member remove n1 n2 n3 --system majority",
             ),
         ] {
             assert_eq!(found, Some(format!("{promote} {rest}")));

@@ -199,12 +199,12 @@ fn each_region_gets_its_own_client_endpoints() {
 fn the_report_quotes_paths_and_warns_of_shared_machines() {
     let (_, report) = plan("shop --dir ann's --node a,us --node a,eu").expect("valid");
     for part in [
-        r"synod start --settings 'ann'\''s/n2/synod.toml'",
-        "synod.toml'\nThe same commands",
+        r#"synod start --settings "ann's/n2/synod.toml""#,
+        "synod.toml\"\nThe same commands",
         "  synod bootstrap\n",
         "export SYNOD_CLIENT_ENDPOINTS=https://a:2379,https://a:2389",
-        r"ann'\''s/ca/client-root.pem' ETCDCTL_KEY='/",
-        r"synod certs client --dir 'ann'\''s' --name NAME",
+        r#"ann's/ca/client-root.pem" ETCDCTL_KEY="/"#,
+        r#"synod certs client --dir "ann's" --name NAME"#,
         "n1, n2 share the machine a",
         "does not survive the loss of a node",
     ] {

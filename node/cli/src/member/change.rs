@@ -112,8 +112,9 @@ fn change_members(
     })?;
     if !options.change.dry_run && keyspace_of(&live.nodes[0].0).is_none() {
         for Member { node, .. } in &removed {
+            // This is no warning, and programs read the outcome from the last line of standard output.
             eprintln!(
-                "note: node {node} cannot join again with its present certificate. If others can get its key: synod \
+                "node {node} cannot join again with its present certificate. If others can get its key: synod \
                  member revoke {node}"
             );
         }

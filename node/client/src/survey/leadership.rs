@@ -87,7 +87,8 @@ pub fn leader_command(
 /// Returns the command that makes `region` the home of `keyspace`.
 #[must_use]
 pub fn home_command(keyspace: &str, region: &str) -> String {
-    format!("synod keyspace move {keyspace} {}", option("--home", region))
+    let option = option("--home", region);
+    format!("synod keyspace move {keyspace} {option}")
 }
 
 fn transfer_command(keyspace: &str, to: NodeId) -> String {
