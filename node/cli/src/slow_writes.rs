@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail};
 use client::admin_http::{fetch, split_keyspace};
 use client::findings::slow_writes::remedy;
 use client::survey::cluster_status::Endpoints;
-use control::write_path::{Cause, Stage, StageKind, VoterPath};
+use control::write_path::{Cause, Explanation, Stage, StageKind, VoterPath};
 use status::slow_writes::{CauseGroup, PATH, SlowWrite, SlowWritesReport};
 
 use crate::prefix_table::format_table;
@@ -93,7 +93,6 @@ fn format_names(names: &BTreeSet<String>) -> String {
 /// Formats the stages of a write. Below the quorum are the voters that should have formed it, and the one that has.
 fn format_write(write: &SlowWrite) -> String {
     let explanation = &write.explanation;
-    let cause = explanation.cause.as_ref().unwrap_or(&Cause::Unknown);
     let mut text = format!(
         "  {} at {}: {} ms, expected {}\n",
         write.method,
@@ -109,7 +108,7 @@ fn format_write(write: &SlowWrite) -> String {
     for stage in stages {
         text += &format!("    {:width$} {:>5}", stage_label(stage), millis(stage.duration_us));
         if stage.kind != StageKind::Quorum {
-            text += if is_caused_by(stage, cause) {
+            text += if is_caused_by(stage, explanation) {
                 "   <- cause\n"
             } else {
                 "\n"
@@ -120,12 +119,12 @@ fn format_write(write: &SlowWrite) -> String {
             text += &format!("   completed by {}", last.node);
         }
         text += "\n";
-        text.extend(voters.iter().map(|voter| format_voter(voter, cause)));
+        text.extend(voters.iter().map(|voter| format_voter(voter, explanation)));
     }
     text
 }
 
-fn format_voter(voter: &VoterPath, cause: &Cause) -> String {
+fn format_voter(voter: &VoterPath, explanation: &Explanation) -> String {
     // The legs of a round trip are estimates, so only their sum is shown.
     let mut sums: Vec<(StageKind, u64)> = Vec::new();
     for stage in &voter.stages {
@@ -143,8 +142,8 @@ fn format_voter(voter: &VoterPath, cause: &Cause) -> String {
         None => "no vote".to_owned(),
     };
 
-    let is_paused = matches!(cause, Cause::Paused { node } if *node == voter.node);
-    let is_cause = is_paused || voter.stages.iter().any(|stage| is_caused_by(stage, cause));
+    let is_paused = matches!(&explanation.cause, Some(Cause::Paused { node }) if *node == voter.node);
+    let is_cause = is_paused || voter.stages.iter().any(|stage| is_caused_by(stage, explanation));
     let expected = if voter.is_expected { " (expected)" } else { "" };
     let marker = if is_cause { "   <- cause" } else { "" };
     format!("      {}{expected}: {times}{marker}\n", voter.node)
@@ -161,8 +160,10 @@ fn stage_label(stage: &Stage) -> String {
     }
 }
 
-/// Returns whether the stage takes place in the part of the cluster that `cause` names.
-fn is_caused_by(stage: &Stage, cause: &Cause) -> bool {
+/// Returns whether the stage takes place in the part of the cluster that the cause names, and is long enough
+/// to matter.
+fn is_caused_by(stage: &Stage, explanation: &Explanation) -> bool {
+    let cause = explanation.cause.as_ref().unwrap_or(&Cause::Unknown);
     let is_named = |node: &String| cause.nodes().contains(node);
     let is_same_kind = match cause {
         Cause::Disk { .. } => stage.kind == StageKind::Fsync,
@@ -171,7 +172,7 @@ fn is_caused_by(stage: &Stage, cause: &Cause) -> bool {
         Cause::Apply { .. } => stage.kind == StageKind::Apply,
         Cause::Paused { .. } | Cause::DistantLeader { .. } | Cause::LargeValue | Cause::Unknown => false,
     };
-    is_same_kind && is_named(&stage.node)
+    is_same_kind && is_named(&stage.node) && stage.duration_us >= explanation.cause_us / 4
 }
 
 fn millis(micros: u64) -> u64 {
