@@ -12,6 +12,9 @@ const BYTES_PER_MICROSECOND: u64 = 20;
 /// A batch of this size needs several round trips on a link that has been idle.
 const LARGE_BATCH_BYTES: u64 = 64 << 10;
 
+/// The number of tasks that run in turn for one step of a write at one node.
+const TASKS_PER_STEP: u64 = 3;
+
 /// Excess time by cause.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Attribution(BTreeMap<Cause, u64>);
@@ -98,16 +101,26 @@ impl Evidence<'_> {
         }
     }
 
+    /// Returns the time that a step at `node` may lose because the node's CPUs are busy.
+    pub(super) fn cpu_wait(&self, node: NodeId) -> u64 {
+        let delay = self.reports.get(&node).map_or(0, |report| report.node.task_delay);
+        delay.saturating_mul(TASKS_PER_STEP)
+    }
+
     /// Attributes the `duration` before `end` at `node` to its pauses, then to its load, and the rest to `cause`.
     pub(super) fn attribute_local(&self, node: NodeId, end: u64, duration: u64, cause: Cause) -> Attribution {
-        let paused = self.paused(node, end, duration);
-        let load = self.load(node);
-        let loaded = load.time.min(duration - paused);
+        let (load, name) = (self.load(node), self.name(node));
+        let claims = [
+            (Cause::Paused { node: name.clone() }, self.paused(node, end, duration)),
+            (load.cause, load.time),
+            (Cause::Queueing { node: name }, self.cpu_wait(node)),
+            (cause, duration),
+        ];
 
         let mut attribution = Attribution::default();
-        attribution.add(Cause::Paused { node: self.name(node) }, paused);
-        attribution.add(load.cause, loaded);
-        attribution.add(cause, duration - paused - loaded);
+        for (cause, claim) in claims {
+            attribution.add(cause, claim.min(duration - attribution.total()));
+        }
         attribution
     }
 }

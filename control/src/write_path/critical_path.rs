@@ -203,8 +203,7 @@ impl<'a> Milestones<'a> {
             timeline.excess.add_scaled(&late, usual.saturating_sub(expected));
         }
 
-        let waited = self.committed.saturating_sub(self.completed);
-        timeline.push_local(evidence, StageKind::Commit, self.collector, self.committed, waited);
+        self.push_commit(&mut timeline, offset);
         if let Some((leg, time)) = legs.next() {
             timeline.push_leg(evidence, leg, time);
         }
@@ -216,6 +215,30 @@ impl<'a> Milestones<'a> {
             timeline.left(),
         );
         (timeline, self.voter_paths(&tally, expectation))
+    }
+
+    /// Appends the wait for earlier slots, or for read leases. The proposal is at `offset` in the request.
+    fn push_commit(&self, timeline: &mut Timeline, offset: u64) {
+        let (evidence, leader, node) = (self.evidence, self.leader, self.evidence.name(self.collector));
+        let waited = self.committed.saturating_sub(self.completed).min(timeline.left());
+        timeline.push(StageKind::Commit, node.clone(), None, waited);
+
+        // A witness learns of most earlier slots from the leader. What delays the leader's quorum has delayed them too.
+        let mut shared = 0;
+        if self.collector != leader
+            && let Some(leaders) = Expectation::of(evidence.configuration, evidence.round_trips, leader, leader, false)
+        {
+            let late = self.latest_expected(leaders, offset);
+            shared = late.total().min(waited);
+            timeline.excess.add_scaled(&late, shared);
+        }
+
+        let cause = match evidence.read_lease_wait {
+            0 => Cause::Queueing { node },
+            _ => Cause::Unknown,
+        };
+        let own = evidence.attribute_local(self.collector, self.committed, waited - shared, cause);
+        timeline.excess.merge(&own);
     }
 
     /// Returns the votes at `collector`, for a proposal at `offset` in the request.

@@ -66,6 +66,8 @@ pub struct NodeRecord {
     pub now: u64,
     /// The times in which the process did not run.
     pub pauses: Vec<Pause>,
+    /// For how long its tasks have lately waited for a CPU.
+    pub task_delay: u64,
     /// The measurements of its links.
     pub links: Vec<LinkSample>,
 }

@@ -32,6 +32,9 @@ pub(super) struct Model {
     /// A node, and the start and the end of its pause.
     pub(super) pause: Option<(u64, u64, u64)>,
     pub(super) silent: BTreeSet<u64>,
+    pub(super) task_delay: u64,
+    /// For how long the write's node waits for earlier slots.
+    pub(super) commit_wait: u64,
     pub(super) bytes: u64,
     pub(super) recent_bytes: u64,
     pub(super) earlier_latency: Option<u64>,
@@ -117,7 +120,7 @@ impl Model {
                 .map_or(u64::MAX, |(_, at)| *at)
         };
         let witnessed = completed(node).max(self.proposal(node).1);
-        witnessed.min(self.arrival(1, node, completed(1)))
+        witnessed.min(self.arrival(1, node, completed(1))) + if node == self.origin { self.commit_wait } else { 0 }
     }
 
     fn records(&self, node: u64) -> (NodeRecord, SlotRecord) {
@@ -156,6 +159,7 @@ impl Model {
             });
         let state = NodeRecord {
             now: self.clock(node, ASKED),
+            task_delay: self.task_delay,
             pauses: pause.into_iter().collect(),
             links: self.nodes().filter(|peer| *peer != node).map(sample).collect(),
         };

@@ -90,6 +90,12 @@ impl Evidence<'_> {
             (self.added_delay(leg) / uses, Some(Cause::LinkDelay { between }))
         }));
 
+        division.grant(legs.iter().map(|leg| {
+            let (sender, receiver) = (self.cpu_wait(leg.from), self.cpu_wait(leg.to));
+            let node = self.name(if sender > receiver { leg.from } else { leg.to });
+            (sender.saturating_add(receiver), Some(Cause::Queueing { node }))
+        }));
+
         let left = division.left;
         let losses = legs
             .iter()

@@ -185,6 +185,24 @@ fn a_large_value_or_the_load_of_others_does_not_accuse_a_disk() {
 }
 
 #[test]
+fn busy_cpus_do_not_accuse_a_disk_or_a_link() {
+    let mut model = Model::new("a a a", 1);
+    model.syncs.extend([(2, 40 * MS), (3, 50 * MS)]);
+    model.retransmissions.extend([((1, 2), 60 * MS), ((1, 3), 60 * MS)]);
+    model.task_delay = 10 * MS;
+    assert!(matches!(explained(&model).cause, Some(Cause::Queueing { .. })));
+}
+
+#[test]
+fn a_witness_that_waits_for_earlier_slots_names_what_delays_the_leader() {
+    let mut model = Model::new("a b c", 3);
+    (model.is_witness, model.commit_wait) = (true, 150 * MS);
+    assert_eq!(explained(&model).cause, Some(Cause::Queueing { node: "n3".into() }));
+    model.syncs.insert(2, 300 * MS);
+    assert_eq!(explained(&model).cause, Some(disk("n2")));
+}
+
+#[test]
 fn a_write_in_one_region_may_take_many_round_trips() {
     let mut model = Model::new("a a a", 2);
     model.syncs.extend([(1, 20 * MS), (2, 20 * MS), (3, 20 * MS)]);

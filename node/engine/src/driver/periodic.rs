@@ -1,5 +1,7 @@
 //! The driver's periodic tasks: what changes too slowly, or costs too much, to be checked for every batch.
 
+use std::time::Duration;
+
 use paxos::Time;
 use paxos::effect::Input;
 use quorum::NodeId;
@@ -9,7 +11,7 @@ use super::Driver;
 
 impl Driver {
     /// Passes the transport's measurements to the core, and publishes the status.
-    pub(super) fn run_periodic_tasks(&mut self) {
+    pub(super) fn run_periodic_tasks(&mut self, lateness: Duration) {
         let now = self.clock.now();
         let members = self.replica.configuration().members();
         let nodes = Vec::from_iter(members.iter().map(|member| member.node));
@@ -21,7 +23,7 @@ impl Driver {
         let settings = &self.publisher.settings;
         if settings.keyspace.is_none() {
             self.peers.send_reports(settings.reluctance, &nodes, &self.transport);
-            self.recorder.sample_node(now, &self.transport);
+            self.recorder.sample_node(now, lateness, &self.transport);
         }
 
         self.report_losses();

@@ -124,8 +124,8 @@ impl Driver {
         match signal {
             Signal::Exit(reason) => return Some(reason),
             Signal::PeerFailed(hint) => batch.failure_hint = Some(hint),
-            Signal::PeriodicTasksDue => {
-                self.run_periodic_tasks();
+            Signal::PeriodicTasksDue(lateness) => {
+                self.run_periodic_tasks(lateness);
 
                 // C4: a repair trims the journal, which lacks the newest configuration while the disk is full.
                 let is_full = self.publisher.core_space == DiskSpace::Exhausted || self.disk_on_reserve().is_some();

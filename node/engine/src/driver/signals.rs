@@ -23,7 +23,8 @@ pub(super) enum Signal {
     Exit(ExitReason),
     /// A peer has probably failed.
     PeerFailed(FailureHint),
-    PeriodicTasksDue,
+    /// The periodic tasks have been due for this long.
+    PeriodicTasksDue(Duration),
     /// A connection was replaced, so messages may have been lost.
     Reconnected,
     /// A peer's frames are arriving slowly.
@@ -57,8 +58,8 @@ impl Driver {
             Some(_) => KEYSPACE_STATUS_INTERVAL,
         };
         let ticks = unfold(coalesced_interval(period), |mut interval| async {
-            interval.tick().await;
-            Some((Signal::PeriodicTasksDue, interval))
+            let due = interval.tick().await;
+            Some((Signal::PeriodicTasksDue(due.elapsed()), interval))
         });
 
         let reconnections = unfold(self.transport.watch_reconnections(), |mut reconnections| async {

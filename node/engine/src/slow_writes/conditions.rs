@@ -1,4 +1,4 @@
-//! The node's pauses, and the round trips and losses of its links.
+//! The node's pauses and CPU waits, and the round trips and losses of its links.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -17,11 +17,17 @@ const MAX_SAMPLE_AGE: Duration = Duration::from_secs(12);
 /// The number of pauses that are kept at most.
 const MAX_PAUSES: usize = 128;
 
+/// The number of timers whose lateness is kept, and the lateness that a timer has on an idle node.
+const MAX_TIMERS: usize = 12;
+const TIMER_RESOLUTION: Duration = Duration::from_millis(2);
+
 /// The recent conditions at this node.
 #[derive(Default)]
 pub(super) struct Conditions {
     pub(super) round_trips: UsualRoundTrips,
     pauses: VecDeque<Pause>,
+    /// How late the last timers of a task were handled.
+    lateness: VecDeque<Duration>,
     samples: VecDeque<LinkSample>,
     /// The numbers of sent and lost packets of each link at the last sample.
     counts: BTreeMap<NodeId, (u64, u64)>,
@@ -35,6 +41,23 @@ impl Conditions {
         }
         let (start, end) = (micros(now.before(duration)), micros(now));
         self.pauses.push_back(Pause { start, end });
+    }
+
+    pub(super) fn record_timer(&mut self, lateness: Duration) {
+        if self.lateness.len() == MAX_TIMERS {
+            self.lateness.pop_front();
+        }
+        self.lateness.push_back(lateness.saturating_sub(TIMER_RESOLUTION));
+    }
+
+    /// Returns the median lateness, which single pauses do not affect.
+    fn task_delay(&self) -> Duration {
+        let mut sorted = Vec::from_iter(self.lateness.iter().copied());
+        sorted.sort_unstable();
+        sorted
+            .get(sorted.len().saturating_sub(1) / 2)
+            .copied()
+            .unwrap_or_default()
     }
 
     /// Measures the links of the node `me`, if that is due.
@@ -80,6 +103,7 @@ impl Conditions {
         NodeRecord {
             now: micros(now),
             pauses: self.pauses.iter().copied().collect(),
+            task_delay: as_micros(self.task_delay()),
             links: self
                 .samples
                 .iter()

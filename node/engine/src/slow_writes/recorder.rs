@@ -1,6 +1,8 @@
 //! Notes the messages of each slot. This runs for every write, so it uses the driver's clock readings, and locks the
 //! node's ring once for each batch of the driver.
 
+use std::time::Duration;
+
 use paxos::effect::{Input, Record, Write};
 use paxos::message::Forward;
 use paxos::wire::{Envelope, Message};
@@ -147,10 +149,13 @@ impl PathRecorder {
         }
     }
 
-    /// Measures the node's links, and drops its old marks. Only the driver of `default` calls this.
-    pub(crate) fn sample_node(&self, now: Time, transport: &Transport) {
-        self.writes.node.conditions.lock().sample(now, self.me, transport);
+    /// Measures the node's links, and drops its old marks. Only the driver of `default` calls this, from a timer that
+    /// has the given `lateness`.
+    pub(crate) fn sample_node(&self, now: Time, lateness: Duration, transport: &Transport) {
         self.writes.node.marks.lock().expire(now);
+        let mut conditions = self.writes.node.conditions.lock();
+        conditions.record_timer(lateness);
+        conditions.sample(now, self.me, transport);
     }
 
     /// Updates the duration above which a write is slow, unless the log is idle.

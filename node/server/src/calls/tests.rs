@@ -134,7 +134,7 @@ fn the_call_about_slow_writes_keeps_its_json() {
 #[rustfmt::skip]
 fn the_call_about_timings_keeps_its_json() {
     let link = json!({"at": 5, "peer": 2, "round_trip": 70, "sent_packets": 9, "lost_packets": 1});
-    let node = json!({"now": 9, "pauses": [{"start": 1, "end": 2}], "links": [link]});
+    let node = json!({"now": 9, "pauses": [{"start": 1, "end": 2}], "task_delay": 3, "links": [link]});
     let write = json!({"forward_received": 1, "proposal": {"at": 2, "from": 1, "bytes": 3, "recent_bytes": 4},
                        "is_vote_written": true, "vote_sent": 3, "votes": [[2, 4]], "chosen": 5});
 
