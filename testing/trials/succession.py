@@ -1,17 +1,20 @@
 #!/usr/bin/env python3
 """Checks the predictions of the console and of the planner on real nodes, and prints a table in Markdown.
 
-Five members are in Virginia (us), Ireland (eu) and Tokyo (ap), with round trips of 70, 152 and 204 ms. Each draw has a quorum system,
-a home region or none, reluctances, and a failure of the leader or its region. The console predicts the successor and the latency of
-writes in each region. Then the nodes are killed, and one client in each region measures it.
+Five members are in Virginia (us), Ireland (eu) and Tokyo (ap), with round trips of 70, 152 and 204 ms. Each draw has a
+quorum system, a home region or none, reluctances, and a failure of the leader or its region. The console predicts the
+successor and the latency of writes in each region. Then the nodes are killed, and one client in each region measures
+it.
 
-The nodes then return, and `synod quorum plan` plans for the clients of a drawn region: for `default` in odd draws, and for another
-keyspace in even ones. Its commands are run as printed, and the latency is measured again after the failback delay.
+The nodes then return, and `synod quorum plan` plans for the clients of a drawn region: for `default` in odd draws, and
+for another keyspace in even ones. Its commands are run as printed, and the latency is measured again after the failback
+delay.
 
-The target: a predicted node leads, and each median latency is within 10 % or 3 ms of the prediction. Predictions leave out the disk,
-so choose a fast one with --dir.
+The target: a predicted node leads, and each median latency is within 10 % or 3 ms of the prediction. Predictions leave
+out the disk, so choose a fast one with --dir.
 
-Exit codes: 0 the target is met; 1 it is missed, or a cluster failed; 2 wrong arguments, or something is missing on this machine.
+Exit codes: 0 the target is met; 1 it is missed, or a cluster failed; 2 wrong arguments, or something is missing on this
+machine.
 """
 
 import argparse
@@ -83,6 +86,9 @@ class Stage(ZonedSynod):
     def running(self) -> list[int]:
         return [index for index, process in enumerate(self.processes) if process.poll() is None]
 
+    def admin_url(self, index: int) -> str:
+        return f"http://{self.hosts[index]}:{self.pages[index]}"
+
     def synod(self, *words: str, prefix: tuple[str, ...] = ()) -> str:
         """Runs a command with the admin endpoints in its environment, and returns its output."""
         environment = {**os.environ, "SYNOD_ENDPOINTS": self.admin_endpoints(), "SYNOD_CLI_TOKEN_FILE": TOKEN_FILE}
@@ -96,7 +102,7 @@ class Stage(ZonedSynod):
         path = "" if keyspace == DEFAULT else f"/keyspaces/{keyspace}"
 
         def ballot() -> tuple[int, str] | None:
-            statuses = [fetch(f"http://{self.hosts[index]}:{self.pages[index]}{path}/v1/status") for index in self.running()]
+            statuses = [fetch(f"{self.admin_url(index)}{path}/v1/status") for index in self.running()]
             leaders = {(status["leader"], status["ballot"]) if status["healthy"] else (None, "") for status in statuses}
             node, text = leaders.pop()
             return (node - 1, text) if node and node - 1 in self.running() and not leaders else None
@@ -112,13 +118,13 @@ class Stage(ZonedSynod):
     def predict(self, gone: list[int]) -> Object:
         """Returns the console's prediction for the present system."""
         survivor = next(index for index in self.running() if index not in gone)
-        url = f"http://{self.hosts[survivor]}:{self.pages[survivor]}/v1/what-if"
+        url, body = f"{self.admin_url(survivor)}/v1/what-if", json.dumps({"gone": [index + 1 for index in gone]})
         request = urllib.request.Request(url, headers={"Content-Type": "application/json"})
-        told: Object = fetch(request, json.dumps({"gone": [index + 1 for index in gone]}).encode(), 10)["systems"][0]["told"]
+        told: Object = fetch(request, body.encode(), 10)["systems"][0]["told"]
         return told
 
     def measure(self, region: str, keyspace: str) -> float:
-        """Returns the median latency of one client's writes at the first running member of a region, in milliseconds."""
+        """Returns the median milliseconds of one client's writes at the first running member of a region."""
         member = next(index for index in self.running() if self.regions[index] == region)
         port = self.clients[member] if keyspace == DEFAULT else KEYSPACE_PORT
         words = ["bench", "put", "--clients", "1", "--endpoints", f"{self.hosts[member]}:{port}", "-o", "json"]
@@ -137,7 +143,8 @@ def compare(stage: Stage, label: str, clients: list[Any], keyspace: str = DEFAUL
         require(client["write"] is not None, f"{label}: the latency in {client['region']} is not predicted")
         predicted, measured = client["write"] / 1000, stage.measure(client["region"], keyspace)
         is_right = abs(measured - predicted) <= max(predicted * MAX_ERROR_SHARE, MAX_ERROR_MS)
-        print(f"| {label} | {client['region']} | {predicted:.1f} | {measured:.1f} | {'' if is_right else 'MISSED'} |", flush=True)
+        cells = [label, client["region"], f"{predicted:.1f}", f"{measured:.1f}", "" if is_right else "MISSED"]
+        print(f"| {' | '.join(cells)} |", flush=True)
         is_met &= is_right
     return is_met
 
@@ -175,8 +182,8 @@ def check_plan(stage: Stage, draw: Draw) -> bool:
         stage.synod("keyspace", "create", keyspace, "--home", home, "--system", "majority")
     stage.settled_leader(keyspace)
 
-    planning = ["quorum", "plan", "--keyspace", keyspace, "--clients", draw.clients, "--survive", draw.survive, "-o", "json"]
-    plan = json.loads(stage.synod(*planning))
+    wishes = ["--clients", draw.clients, "--survive", draw.survive]
+    plan = json.loads(stage.synod("quorum", "plan", "--keyspace", keyspace, *wishes, "-o", "json"))
     for command in plan["apply"]:
         stage.synod(*shlex.split(command)[1:])
 
@@ -204,7 +211,7 @@ def main() -> int:
     parser.add_argument("--synod", default="target/release/synod", help="[default: %(default)s]")
     parser.add_argument("--seed", type=int, default=1, help="that of the first draw [default: %(default)s]")
     parser.add_argument("--draws", type=positive(int), default=8, help="[default: %(default)s]")
-    parser.add_argument("--duration", type=positive(int), default=1, help="seconds for each figure [default: %(default)s]")
+    parser.add_argument("--duration", type=positive(int), default=1, help="seconds per figure [default: %(default)s]")
     add_cluster_options(parser, any_system=False)
     arguments = parser.parse_args()
     if lack := network.missing():

@@ -175,7 +175,7 @@ impl<'a> ObservedLog<'a> {
         (verdict, causes)
     }
 
-    /// Returns a better region for the leader. A survival goal derives its system for the home, so then only that counts.
+    /// Returns a better region for the leader. A goal derives its system for the home, so then only that counts.
     fn find_misplaced_leader(&self, voting: &BTreeSet<NodeId>) -> Option<MisplacedLeader> {
         let report = self.report?;
         let leader = report.leader.filter(|leader| self.is_connected(*leader))?;

@@ -127,7 +127,8 @@ mod tests {
     /// Nodes 1 and 2 are in "us east", and node 3 is in "eu".
     fn command(keyspace: &str, leader: u64, home: &str, settings: [u32; 3]) -> Option<String> {
         let members = (1..).zip(["us east", "us east", "eu"]).map(|(node, region)| {
-            serde_json::json!({ "node": node, "name": format!("n{node}"), "region": region, "address": format!("h:{node}") })
+            let (name, address) = (format!("n{node}"), format!("h:{node}"));
+            serde_json::json!({ "node": node, "name": name, "region": region, "address": address })
         });
         let proposal =
             serde_json::json!({ "epoch": 1, "alpha": 16, "system": "majority", "members": Vec::from_iter(members) });
