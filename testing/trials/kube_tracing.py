@@ -59,7 +59,8 @@ class Receiver:
             service = {item.key: item.value.string_value for item in source.resource.attributes}["service.name"]
             for span in (span for scope in source.scope_spans for span in scope.spans):
                 ids = span.trace_id, span.span_id, span.parent_span_id
-                self.spans.append(Span(service, span.name, *ids, span.start_time_unix_nano, span.end_time_unix_nano, str(span)))
+                times = span.start_time_unix_nano, span.end_time_unix_nano
+                self.spans.append(Span(service, span.name, *ids, *times, str(span)))
         return self.messages.ExportTraceServiceResponse()
 
     def children(self, parent: Span) -> list[Span]:
@@ -70,13 +71,13 @@ class Receiver:
         return [span for child in self.children(parent) for span in (child, *self.descendants(child))]
 
     def find(self, verb: str, method: str, voters: list[str]) -> tuple[Span, Span] | None:
-        """Returns the root span of a request for ConfigMaps, and Synod's span below it that has these voters."""
-        for root in list(self.spans):
-            if root.service == "apiserver" and not root.parent and root.name.startswith(verb) and MAPS in root.text:
-                for call in self.descendants(root):
+        """Returns the span of an HTTP request for ConfigMaps, and Synod's span below it that has these voters."""
+        for request in list(self.spans):
+            if request.service == "apiserver" and request.name.startswith(verb) and MAPS in request.text:
+                for call in self.descendants(request):
                     names = sorted(span.name for span in self.children(call) if span.name.startswith("voter "))
                     if (call.service, call.name, names) == ("synod", method, voters):
-                        return root, call
+                        return request, call
         return None
 
     def show(self, span: Span, depth: int = 0) -> None:
@@ -94,9 +95,10 @@ def check(receiver: Receiver, server: ApiServer) -> None:
         def find(verb: str = verb, method: str = method, voters: list[str] = voters) -> tuple[Span, Span] | None:
             return receiver.find(verb, method, voters)
 
-        root, call = wait_for(f"the trace of the {verb} has Synod's {method}", find)
-        receiver.show(root)
-        require(root.start_ns <= call.start_ns <= call.end_ns <= root.end_ns, "Synod's span lies outside the request")
+        request, call = wait_for(f"the trace of the {verb} has Synod's {method}", find)
+        receiver.show(request)
+        is_inside = request.start_ns <= call.start_ns <= call.end_ns <= request.end_ns
+        require(is_inside, "Synod's span lies outside the request")
 
     for span in list(receiver.spans):
         has_data = any(word in span.text for word in (NAME, VALUE, "/registry"))
