@@ -43,7 +43,8 @@ impl LateVoters {
             late: counters(
                 registry,
                 "synod_quorum_late_total",
-                "Commits that took longer than the round trips predict, by the member of the nearest quorum whose vote was late. Counted by the leader.",
+                "Commits that took longer than the round trips predict, by the member of the nearest quorum whose \
+                 vote was late. Counted by the leader.",
                 &["peer", "peer_name"],
             ),
             state: Mutex::default(),

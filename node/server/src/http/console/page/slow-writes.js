@@ -13,8 +13,6 @@ const MIN_STAGE_MICROS = 500;
 
 const HEADS = ["cause", "writes", "median", "expected", "last", "at", "keyspaces"];
 
-const unbroken = (text) => text.replaceAll(" ", "\u00a0");
-
 function describeCause({ kind, node, between }) {
   const texts = {
     disk: () => `Slow disk at ${node}`,
@@ -70,8 +68,8 @@ function row({ cause, count, last_age_ms, keyspaces, origins, median }) {
       stageList(median),
     ),
     String(count),
-    unbroken(micros(median.took_us)),
-    unbroken(micros(median.expected_us)),
+    micros(median.took_us),
+    micros(median.expected_us),
     `${span(Math.floor(last_age_ms / 1000))} ago`,
     list(origins, MAX_NAMES),
     list(keyspaces, MAX_NAMES),
