@@ -16,7 +16,7 @@ use crate::view::is_new;
 /// The failures that a change makes fatal only for as long as some voters are down.
 pub(super) struct DownVoterRisk {
     risk: Risk,
-    /// The description, without a comparison or advice.
+    /// The description, without advice.
     description: String,
     /// The names of the voters that are down and stay.
     down: String,
@@ -37,8 +37,12 @@ impl DownVoterRisk {
         let is_replaced = |member: &Member| has_vote(before, member.node) && is_new(before, after, member.node);
         let is_absent = |member: &Member| is_down(member) || is_replaced(member);
 
+        // A change that waits must not pass because one of the voters that it gives up restarts for a moment.
+        let is_repair = is_repair([before, after], down);
+        let was_down = |member: &Member| is_down(member) && (is_repair || has_vote(after, member.node));
+
         FailureDomain::ALL.into_iter().find_map(|domain| {
-            let earlier = stopping_units(before, domain, is_down);
+            let earlier = stopping_units(before, domain, was_down);
             // M17 covers the units that are fatal with all voters up.
             let permanent = stopping_units(after, domain, |_| false);
             let mut units = stopping_units(after, domain, is_absent);
@@ -60,7 +64,7 @@ impl DownVoterRisk {
                 risk: Risk::outage(domain),
                 description: describe(&staying, domain, &units),
                 down: staying.join(", "),
-                must_wait: earlier.is_empty() && can_run && !is_repair([before, after], down),
+                must_wait: earlier.is_empty() && can_run && !is_repair,
             })
         })
     }
@@ -69,7 +73,7 @@ impl DownVoterRisk {
     pub(super) fn to_finding(&self) -> Option<AddedRisk> {
         let DownVoterRisk { description, down, .. } = self;
         self.must_wait.then(|| AddedRisk {
-            description: format!("{description}; now it would not. Start, replace or remove {down} first"),
+            description: format!("{description}. Start, replace or remove {down} first"),
             risk: self.risk,
             is_checked_by_leader: false,
         })

@@ -24,13 +24,16 @@ fn a_change_that_leaves_no_spare_node_waits_for_the_voter_that_is_down() {
         assert!(assessment.admit(&[]).is_err_and(|refusal| refusal.is_temporary()));
         assert!(assessment.admit(&[Risk::OneZoneStops]).is_err());
         assert_eq!(assessment.admit(&[Risk::OneNodeStops]), Ok(()));
+
+        // The restart of a voter that is about to leave does not end the wait.
+        assert_eq!(cluster().down(3).down(4).risks(shrink), summary(&assessment));
     }
 
     let report = cluster().down(3).assess(remove_last_three).report("default");
     assert_eq!(report.findings[0].keyspaces, ["default", "orders"]);
     assert_eq!(
         report.findings[0].reason,
-        "while n3 is down, the loss of one more node (n1 or n2) would stop elections or writes; now it would not. \
+        "while n3 is down, the loss of one more node (n1 or n2) would stop elections or writes. \
          Start, replace or remove n3 first"
     );
 }
