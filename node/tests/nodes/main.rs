@@ -20,6 +20,7 @@ mod catch_up;
 mod clients;
 mod compaction;
 mod comparison;
+mod console_api;
 mod crashes;
 mod custom_quorum_system;
 mod damage;

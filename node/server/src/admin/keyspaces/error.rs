@@ -43,7 +43,7 @@ impl KeyspaceError {
     pub(super) fn refused(refusal: &Refusal, command: &str) -> KeyspaceError {
         KeyspaceError {
             retryable: refusal.is_temporary(),
-            ..KeyspaceError::permanent(refusal.with_advice(&format!("the field `accept` over HTTP, or `{command}`")))
+            ..KeyspaceError::permanent(refusal.with_advice(&format!("the field `accept` over HTTP, or {command}")))
         }
     }
 

@@ -54,7 +54,7 @@ impl KeyspaceAdmin {
         let lock = self.lock_changes(name).await?;
         let assessment = log.assess(change).await.map_err(KeyspaceError::temporary)?;
         let admitted = assessment.admit(accept);
-        admitted.map_err(|refusal| KeyspaceError::refused(&refusal, "synod keyspace goal"))?;
+        admitted.map_err(|refusal| KeyspaceError::refused(&refusal, "`synod keyspace goal`"))?;
 
         let accepted = assessment.findings.iter().map(ToString::to_string);
         let warnings = assessment.warnings.iter();

@@ -76,7 +76,7 @@ impl KeyspaceAdmin {
             // A placement that cannot be reached is never stored.
             accepted.retain(|risk| !Risk::KeyspaceStuck.is_accepted(&[*risk]));
             let admitted = assessment.admit(&accepted);
-            admitted.map_err(|refusal| KeyspaceError::refused(&refusal, "synod keyspace place"))?;
+            admitted.map_err(|refusal| KeyspaceError::refused(&refusal, "`synod keyspace place`"))?;
         }
         let mut version = row.placement.as_ref().map_or(0, |placed| placed.version);
         if !request.dry_run && !is_in_place(row, &rule) {
