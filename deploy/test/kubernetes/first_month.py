@@ -200,7 +200,7 @@ def check_status(regions: Regions) -> None:
         status = regions.first.shell(f"{SYNOD} status")
         assert "writes work" in status and "no node is down" in status, status
         settings = json.loads(regions.first.shell(f"{SYNOD} status -o json"))[0]["settings"]
-        assert settings == {"differences": [], "not_compared": []}, settings
+        assert settings == {"differences": [], "not_compared": [], "bucket_errors": []}, settings
         return True
 
     wait_for_output("a healthy status", is_healthy)

@@ -9,7 +9,7 @@ const TOKEN: &str = "a-token-that-no-status-shows";
 
 /// Waits until the first node reports no difference, and has compared all members but these.
 async fn await_no_difference(cluster: &Cluster, not_compared: &[&str]) {
-    let expected = json!({ "differences": [], "not_compared": not_compared });
+    let expected = json!({ "differences": [], "not_compared": not_compared, "bucket_errors": [] });
     let is_expected = async || {
         let text = cluster.members[0].get("/v1/settings/differences").await?;
         (serde_json::from_str::<Value>(&text).ok()? == expected).then_some(())

@@ -48,14 +48,18 @@ async fn an_idle_keyspace_needs_few_requests() {
     let cluster = start().await;
     wait(4 * KEEP.as_secs()).await;
     cluster.store.state().requests = 0;
+    cluster.store.state().requests_of_second = 0;
     cluster.store.state().listings = 0;
     cluster.store.state().downloads = 0;
     wait(KEEP.as_secs()).await;
     let state = cluster.store.state();
+    // The follower checks its access twice, with at most four requests.
+    assert!((1..=8).contains(&state.requests_of_second), "{state:?}");
+    let of_leader = state.requests - state.requests_of_second;
     assert!(
         state.listings <= 3
             && state.downloads <= 5
-            && state.requests - state.listings - state.downloads <= 7 * KEEP.as_secs() / 20,
+            && of_leader - state.listings - state.downloads <= 7 * KEEP.as_secs() / 20,
         "{state:?}"
     );
 }

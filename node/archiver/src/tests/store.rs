@@ -67,6 +67,8 @@ pub(super) struct StoreState {
     pub(super) clients: BTreeSet<usize>,
     pub(super) refuses_reads: bool,
     pub(super) requests: u64,
+    /// How many of those requests the second node has sent.
+    pub(super) requests_of_second: u64,
     pub(super) listings: u64,
     /// The bases and segments that archivers have deleted, and when.
     pub(super) deleted: Vec<(Path, Duration)>,
@@ -183,6 +185,7 @@ impl FaultyStore {
         let (fault, delay) = {
             let mut state = self.state();
             state.requests += 1;
+            state.requests_of_second += u64::from(self.node == Some(1));
             state.clients.extend(self.node);
             if state.is_down || std::mem::take(&mut state.loses_next_request) {
                 return Err(lost());
