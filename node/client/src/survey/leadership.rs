@@ -131,7 +131,7 @@ mod tests {
             serde_json::json!({ "node": node, "name": name, "region": region, "address": address })
         });
         let proposal =
-            serde_json::json!({ "epoch": 1, "alpha": 16, "system": "majority", "members": Vec::from_iter(members) });
+            serde_json::json!({ "epoch": 1, "alpha": 16, "system": "majority", "member": Vec::from_iter(members) });
         let configuration = Configuration::new(serde_json::from_value(proposal).expect("a proposal")).expect("safe");
         let settings = (1..).map(NodeId).zip(settings).collect();
         let leadership = Leadership::new(Some(NodeId(leader)), home, configuration.members(), &settings);
