@@ -48,6 +48,9 @@ fn assess_working(survey: &Survey<'_>, verdict: &Verdict) -> (Level, &'static st
     if !survey.now.down.is_empty() {
         return (Level::Warn, "Writes work, but not every node is up.");
     }
+    if !survey.now.unresponsive.is_empty() {
+        return (Level::Warn, "A node does not respond, and may have just failed.");
+    }
     if absent.next().is_some() {
         return (Level::Warn, "Writes work, but not every node votes.");
     }

@@ -118,6 +118,15 @@ fn a_failing_backup_takes_the_headline_of_a_healthy_cluster() {
 }
 
 #[test]
+fn a_silent_node_prevents_a_good_headline_unless_it_has_declined_to_report() {
+    let mut live = cluster("majority", &[]);
+    live.nodes.pop();
+    assert_eq!(report(&live, Vantage::Node, |_| {}).0.level, Level::Warn);
+    live.without_status.push(NodeId(5));
+    assert_eq!(report(&live, Vantage::Node, |_| {}).0.level, Level::Good);
+}
+
+#[test]
 fn a_node_behind_a_failed_link_is_distinguished_from_one_that_has_stopped() {
     let link = json!([{ "between": ["n1", "n2"], "seconds": 9, "via": [] }]);
     let add_link = |verdict: &mut Verdict| verdict.failed_links = serde_json::from_value(link.clone()).expect("a link");

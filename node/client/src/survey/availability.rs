@@ -32,7 +32,7 @@ pub struct Availability {
     rejected: BTreeMap<NodeId, String>,
     /// The members that did not respond to this command but are connected to their peers. Either their admin ports are
     /// not at the guessed addresses, or the members have only just failed.
-    unresponsive: Vec<NodeId>,
+    pub unresponsive: Vec<NodeId>,
     /// The voters that are down and have not been started since they were replaced with a new incarnation.
     unstarted: Vec<NodeId>,
     /// The members that hold a maintenance permit. They may have stopped, or may stop at any moment.

@@ -14,7 +14,7 @@ use super::survey::ClusterSurvey;
 /// The maximum number of voters for the planner. With more voters, planning takes too long.
 const MAX_PLANNED_VOTERS: usize = 15;
 /// The stand-in for an infinite round-trip time, in microseconds.
-const INFINITE_ROUND_TRIP: u64 = 1 << 40;
+pub(super) const INFINITE_ROUND_TRIP: u64 = 1 << 40;
 
 /// An [`OutageReport`] whose latencies may be unknown. All times are in microseconds.
 #[derive(Serialize)]
@@ -232,7 +232,8 @@ mod tests {
         // Only "eu" and "ap" remain, and the round-trip time between them is unknown.
         let without_us = told(&[1, 2]);
         assert!(without_us.writes && without_us.elections);
-        assert_eq!((without_us.commit, without_us.leader), (None, None));
+        // The order of succession does not depend on it.
+        assert_eq!((without_us.commit, without_us.leader), (None, Some(3)));
         assert!(without_us.clients.iter().all(|wait| wait.write.is_none()));
         assert!(
             input()

@@ -189,7 +189,7 @@ impl ClusterResponse {
             round_trips_ms: round_trips.map(|row| row.into_iter().map(millis).collect()).collect(),
             regions,
             now: now.json(),
-            reads: reads::list(default, &live.round_trips()),
+            reads: reads::list(default, live, &now.down),
             protection,
             verdict: input.verdict,
             settings: input.settings,
