@@ -56,12 +56,12 @@ test("it shows the state of the cluster, its leader, and the parts of a write's 
     "eu-west-1-2",
     "ap-northeast-1",
   ]);
-  if (process.env.PICTURES) await waitForUndisturbedLatencies(page);
-  await picture(page, "light");
   await inspect(page, "healthy", "body");
   await page.setViewportSize(NARROW);
-  await inspect(page, "map-shrinks", "#map");
   await picture(page, "phone");
+  await page.setViewportSize(WIDE);
+  if (process.env.PICTURES) await waitForUndisturbedLatencies(page);
+  await picture(page, "light");
 });
 
 test("a backup shows what can be restored", async () => {

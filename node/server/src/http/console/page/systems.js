@@ -12,7 +12,12 @@ function losses(may) {
     may.zones && may.zones !== may.regions && may.zones !== may.nodes && count(may.zones, "zone"),
     may.nodes && count(may.nodes, "node"),
   ];
-  return parts.filter(Boolean).join(", ") || "nothing";
+  return (
+    parts
+      .filter(Boolean)
+      .map((part) => part.replace(" ", "\u00a0"))
+      .join(", ") || "nothing"
+  );
 }
 
 const COLUMNS = ["election time", "writes tolerate losing", "elections tolerate losing"];

@@ -6,13 +6,15 @@ import { capital } from "./words.js";
 /** A finding shows this many lines, and folds the others. */
 const MAX_LINES = 3;
 
-/** Creates a paragraph in which the text between backticks is code. */
-const paragraph = (line) =>
-  html(
+/** Creates a paragraph. Text between backticks is code, and so is a command that ends the line after a colon. */
+function paragraph(line) {
+  const parts = line.replace(/: (synod [^`]+)$/, ": `$1`").split(/`([^`]+)`/);
+  return html(
     "p",
     null,
-    line.split(/`([^`]+)`/).map((part, index) => (index % 2 ? html("code", null, part) : part)),
+    parts.map((part, index) => (index % 2 ? html("code", null, part) : part)),
   );
+}
 
 function finding({ level, title, lines }, hasTitle = true) {
   const [first, rest] = [lines.slice(0, MAX_LINES), lines.slice(MAX_LINES)];
@@ -27,9 +29,10 @@ function finding({ level, title, lines }, hasTitle = true) {
   );
 }
 
-function findings({ health, risks }) {
+function findings({ health, risks: all }) {
   const notes = health.findings.filter(({ level }) => level === "note");
   const urgent = health.findings.filter(({ level }) => level !== "note");
+  const risks = all.filter((risk) => !urgent.some(({ lines }) => lines.some((line) => line.includes(risk))));
   return html(
     "div",
     { class: "findings", "data-key": "findings" },
@@ -87,7 +90,12 @@ const consoles = new Map();
 
 function otherConsoles(view) {
   const others = (view?.members ?? []).filter(({ node, name }) => node !== view.node && consoles.has(name));
-  const links = others.map(({ name }, index) => [index > 0 && ", ", html("a", { href: consoles.get(name) }, name)]);
+  // An isolated node cannot tell which of the others run.
+  const responding = others.filter(({ up }) => up);
+  const links = (responding.length ? responding : others).map(({ name }, index) => [
+    index > 0 && ", ",
+    html("a", { href: consoles.get(name) }, name),
+  ]);
   return links.length > 0 && html("p", null, "Try another node: ", links);
 }
 
