@@ -52,17 +52,14 @@ impl Attribution {
         self.0.values().copied().fold(0, u64::saturating_add)
     }
 
-    /// Returns the largest cause of the kind that has at least half of the time. Causes are summed by kind first,
+    /// Returns the largest cause of the largest kind, if that has a third of the time. Causes are summed by kind first,
     /// because one fault can affect all links of a node.
     pub(super) fn select(&self) -> (Cause, u64) {
         let of_kind = |kind: &'static str| self.0.iter().filter(move |(cause, _)| cause.kind() == kind);
         let sum = |kind| of_kind(kind).map(|(_, time)| *time).fold(0, u64::saturating_add);
         let total = self.total();
-        let main = self
-            .0
-            .keys()
-            .map(Cause::kind)
-            .find(|&kind| sum(kind) >= total.div_ceil(2));
+        let largest = self.0.keys().map(Cause::kind).max_by_key(|&kind| sum(kind));
+        let main = largest.filter(|&kind| sum(kind) >= total.div_ceil(3));
         match main.and_then(|kind| of_kind(kind).max_by_key(|(_, time)| **time)) {
             Some((cause, time)) => (cause.clone(), *time),
             None => (Cause::Unknown, total),

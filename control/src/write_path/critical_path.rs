@@ -32,9 +32,12 @@ pub fn explain(evidence: &Evidence) -> Explanation {
     let mut expected = latency + evidence.read_lease_wait;
     let mut cause = (took > slow_limit(expected)).then(|| timeline.excess.select());
     if let (Some(earlier), Some(leader)) = (evidence.earlier_latency, leader) {
-        // Another fault takes precedence, unless it is small in comparison.
         let (earlier, added) = (earlier + evidence.read_lease_wait, latency.saturating_sub(earlier));
-        let is_main = cause.is_none() || added > 2 * took.saturating_sub(expected);
+        let is_main = match &cause {
+            None => true,
+            Some((Cause::Unknown, time)) => 2 * added > *time,
+            Some((_, time)) => added > *time,
+        };
         if is_main && expected.min(took) > slow_limit(earlier) {
             let node = evidence.name(leader);
             (cause, expected) = (Some((Cause::DistantLeader { node }, added)), earlier);
@@ -196,11 +199,15 @@ impl<'a> Milestones<'a> {
             .excess
             .total()
             .saturating_sub(expected.saturating_sub(usual));
-        timeline.excess.add_scaled(&last.timeline.excess, last_excess);
-        // A distant voter is needed only because an expected one is late.
+        // A distant voter is needed only because an expected one is late. So is its own excess, if that is minor.
+        let distance = usual.saturating_sub(expected);
+        let own = if last_excess < distance { 0 } else { last_excess };
+        timeline.excess.add_scaled(&last.timeline.excess, own);
         if let Some(expectation) = expectation {
             let late = self.latest_expected(expectation, offset);
-            timeline.excess.add_scaled(&late, usual.saturating_sub(expected));
+            timeline
+                .excess
+                .add_scaled(&late, distance.saturating_add(last_excess - own));
         }
 
         self.push_commit(&mut timeline, offset);
@@ -223,19 +230,19 @@ impl<'a> Milestones<'a> {
         let waited = self.committed.saturating_sub(self.completed).min(timeline.left());
         timeline.push(StageKind::Commit, node.clone(), None, waited);
 
-        // A witness learns of most earlier slots from the leader. What delays the leader's quorum has delayed them too.
-        let mut shared = 0;
-        if self.collector != leader
-            && let Some(leaders) = Expectation::of(evidence.configuration, evidence.round_trips, leader, leader, false)
-        {
-            let late = self.latest_expected(leaders, offset);
-            shared = late.total().min(waited);
-            timeline.excess.add_scaled(&late, shared);
-        }
+        // What delays the leader's quorum has delayed the earlier slots too.
+        let leaders = Expectation::of(evidence.configuration, evidence.round_trips, leader, leader, false);
+        let late = leaders
+            .map(|leaders| self.latest_expected(leaders, offset))
+            .unwrap_or_default();
+        let shared = late.total().min(waited);
+        timeline.excess.add_scaled(&late, shared);
 
-        let cause = match evidence.read_lease_wait {
-            0 => Cause::Queueing { node },
-            _ => Cause::Unknown,
+        // A witness learns of most earlier slots from the leader.
+        let cause = match evidence.packet_loss(leader, self.collector) {
+            Some((_, loss)) => loss,
+            None if evidence.read_lease_wait > 0 => Cause::Unknown,
+            None => Cause::Queueing { node },
         };
         let own = evidence.attribute_local(self.collector, self.committed, waited - shared, cause);
         timeline.excess.merge(&own);

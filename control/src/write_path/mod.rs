@@ -1,7 +1,7 @@
 //! # How long a write should take, and why one was slow
 //!
-//! Each node records on its own clock when it saw a proposal and its votes. [`explain`] joins these records. It subtracts
-//! only times of the same node, so the clocks need not be synchronised:
+//! Each node records on its own clock when it saw a proposal and its votes. [`explain`] joins these records. It
+//! subtracts only times of the same node, so the clocks need not be synchronised:
 //!
 //! ```text
 //! network = (vote received − proposal sent) − (vote sent − proposal received)

@@ -85,8 +85,11 @@ impl Evidence<'_> {
         division.grant([(load.time, Some(load.cause.clone()))]);
 
         division.grant(legs.iter().map(|leg| {
-            let between = self.ends(leg);
-            let uses = legs.iter().filter(|other| self.ends(other) == between).count() as u64;
+            let between = self.ends(leg.from, leg.to);
+            let uses = legs
+                .iter()
+                .filter(|other| self.ends(other.from, other.to) == between)
+                .count() as u64;
             (self.added_delay(leg) / uses, Some(Cause::LinkDelay { between }))
         }));
 
@@ -97,16 +100,14 @@ impl Evidence<'_> {
         }));
 
         let left = division.left;
-        let losses = legs
-            .iter()
-            .enumerate()
-            .filter_map(|(at, leg)| Some((self.loss(leg)?, at)));
+        let losses = (0..)
+            .zip(legs)
+            .filter_map(|(at, leg)| Some((self.packet_loss(leg.from, leg.to)?, at)));
         if load.is_large_batch {
             division.grant([(left, Some(load.cause))]);
-        } else if let Some((_, worst)) = losses.max() {
-            let between = self.ends(&legs[worst]);
+        } else if let Some(((_, cause), worst)) = losses.max() {
             let others = std::iter::repeat_n((0, None), worst);
-            division.grant(others.chain([(left, Some(Cause::PacketLoss { between }))]));
+            division.grant(others.chain([(left, Some(cause))]));
         } else {
             division.grant(legs.iter().map(|_| (left / legs.len() as u64, Some(Cause::Unknown))));
         }
@@ -120,8 +121,8 @@ impl Evidence<'_> {
         self.round_trips.one_way(leg.from, leg.to).unwrap_or(0)
     }
 
-    fn ends(&self, leg: &Leg) -> [String; 2] {
-        let mut ends = [self.name(leg.from), self.name(leg.to)];
+    fn ends(&self, from: NodeId, to: NodeId) -> [String; 2] {
+        let mut ends = [self.name(from), self.name(to)];
         ends.sort();
         ends
     }
@@ -139,7 +140,7 @@ impl Evidence<'_> {
     }
 
     /// Returns by how much the link's round trip exceeds the usual one. A delay in either direction shows at both ends,
-    /// so the smaller of their measurements counts.
+    /// so the smaller of their measurements counts. Busy CPUs lengthen the measurements too.
     fn added_delay(&self, leg: &Leg) -> u64 {
         let measured = |(node, peer)| {
             self.samples(node, peer, DELAY_WINDOW)
@@ -148,21 +149,26 @@ impl Evidence<'_> {
         };
         let both = [(leg.from, leg.to), (leg.to, leg.from)];
         let round_trip = both.into_iter().filter_map(measured).min();
+        let cpu_wait = self.cpu_wait(leg.from).saturating_add(self.cpu_wait(leg.to));
         match (round_trip, self.round_trips.one_way(leg.from, leg.to)) {
-            (Some(round_trip), Some(usual)) => round_trip.saturating_sub(2 * usual),
+            (Some(round_trip), Some(usual)) => round_trip.saturating_sub(2 * usual).saturating_sub(cpu_wait),
             _ => 0,
         }
     }
 
-    /// Returns how many of a thousand packets the link has lost, if that is significant.
-    fn loss(&self, leg: &Leg) -> Option<u64> {
-        let forth = self.samples(leg.from, leg.to, LOSS_WINDOW);
+    /// Returns how many of a thousand packets a link has lost, and the cause for that, if the loss is significant.
+    pub(super) fn packet_loss(&self, from: NodeId, to: NodeId) -> Option<(u64, Cause)> {
         let (mut sent, mut lost) = (0_u64, 0_u64);
-        for sample in forth.chain(self.samples(leg.to, leg.from, LOSS_WINDOW)) {
+        for sample in self
+            .samples(from, to, LOSS_WINDOW)
+            .chain(self.samples(to, from, LOSS_WINDOW))
+        {
             sent = sent.saturating_add(sample.sent_packets);
             lost = lost.saturating_add(sample.lost_packets);
         }
-        let per_mille = scale(lost.min(sent), 1000, sent);
-        (lost >= MIN_LOST_PACKETS && per_mille >= MIN_LOSS_PER_MILLE).then_some(per_mille)
+
+        let (per_mille, between) = (scale(lost.min(sent), 1000, sent), self.ends(from, to));
+        let is_significant = lost >= MIN_LOST_PACKETS && per_mille >= MIN_LOSS_PER_MILLE;
+        is_significant.then_some((per_mille, Cause::PacketLoss { between }))
     }
 }

@@ -94,7 +94,7 @@ fn the_late_voter_is_named_instead_of_the_last_one() {
             .map(|stage| (stage.kind.name(), stage.duration_us / MS)),
     );
     assert_eq!(stages, [("network", 20), ("fsync", 300), ("network", 20)]);
-    assert_eq!((explanation.expected_us, explanation.cause_us), (40 * MS, 120 * MS));
+    assert_eq!((explanation.expected_us, explanation.cause_us), (40 * MS, 121 * MS));
 }
 
 #[test]
@@ -198,6 +198,9 @@ fn a_witness_that_waits_for_earlier_slots_names_what_delays_the_leader() {
     let mut model = Model::new("a b c", 3);
     (model.is_witness, model.commit_wait) = (true, 150 * MS);
     assert_eq!(explained(&model).cause, Some(Cause::Queueing { node: "n3".into() }));
+    model.lossy.insert((1, 3));
+    let between = ends("n1", "n3");
+    assert_eq!(explained(&model).cause, Some(Cause::PacketLoss { between }));
     model.syncs.insert(2, 300 * MS);
     assert_eq!(explained(&model).cause, Some(disk("n2")));
 }
@@ -226,6 +229,8 @@ fn a_leader_is_distant_only_after_a_nearer_one() {
     assert!(baseline.slow_limit(20 * second, NodeId(1), 200 * MS, 0) < explanation.took_us);
     assert!(baseline.slow_limit(1000 * second, NodeId(1), 200 * MS, 0) > explanation.took_us);
 
+    model.syncs.insert(2, 70 * MS);
+    assert_eq!(explained(&model).cause, explanation.cause);
     model.syncs.insert(2, 300 * MS);
     assert_eq!(explained(&model).cause, Some(disk("n2")));
 }

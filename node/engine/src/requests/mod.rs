@@ -158,8 +158,8 @@ impl RequestHandle {
 
     /// Like [`RequestHandle::propose`], and fills in `submission` when the command is queued.
     ///
-    /// With `DEFERS_READS`, the command must be validated, and reading the keys of the reply is left to the caller. So a
-    /// large reply does not delay the applier (X5).
+    /// With `DEFERS_READS`, the command must be validated, and reading the keys of the reply is left to the caller. So
+    /// a large reply does not delay the applier (X5).
     ///
     /// # Errors
     /// As [`RequestHandle::propose`].
