@@ -413,7 +413,12 @@ async fn a_change_is_completed_although_the_leader_is_killed_in_the_middle_of_it
         .enumerate()
     {
         writers.wait_for(&cluster, 50).await;
-        change_and_kill_leader(&mut cluster, &["quorum", "apply", "--system", system], round).await;
+        let mut change = vec!["quorum", "apply", "--system", system];
+        // M20: the first leader is killed before the assessment, and elections then need all four other nodes.
+        if round == 0 {
+            change.extend(["--accept-risk", "one-node-stops"]);
+        }
+        change_and_kill_leader(&mut cluster, &change, round).await;
         let newest = newest(&cluster).await;
         assert_eq!(newest.system.to_string(), system);
     }
