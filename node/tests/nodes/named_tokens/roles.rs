@@ -18,7 +18,7 @@ const ADMINS: &str = "admin file";
 #[rustfmt::skip]
 const EXPECTED: &[(&str, &str, &str)] = &[
     (ANYONE, "GET", "/livez /livez/{check} /readyz /readyz/{check} /health /version /metrics /v1/status /v1/verdict"),
-    (ANYONE, "GET", "/v1/links /v1/comparison /v1/listeners /v1/certificates /v1/settings/differences"),
+    (ANYONE, "GET", "/v1/links /v1/comparison /v1/listeners /v1/certificates /v1/settings/differences /v1/slow-writes"),
     (ANYONE, "GET", "/v1/keyspaces /v1/tombstones/{name} /v1/revocations /v1/maintenance /v1/absence /v1/drain/intent"),
     (ANYONE, "GET", "/v1/migration /v1/copy /v1/migration/address/{name} /v1/copy/address/{name}"),
     (ANYONE, "GET", "/ /console /console/ /console/{name} /v1/cluster"),
