@@ -65,3 +65,16 @@ async fn a_change_that_leaves_no_spare_node_waits_for_the_voter_that_is_down() {
     let repaired = run_ok(&cluster, &words("member promote n4 --remove n3 --wait 60s -o json")).await;
     assert_eq!(last_step(&repaired)["voters"], 3, "{repaired}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_goal_does_not_move_its_weights_to_a_voter_that_is_down() {
+    let mut cluster = Cluster::prepare_in_regions(&["us", "us", "eu", "eu", "ap"], "majority");
+    cluster.bootstrap().await;
+    let goal = "keyspace goal default --survive zone --home us --accept-risk one-region";
+    run_ok(&cluster, &words(goal)).await;
+    cluster.members[2].kill();
+
+    run_until(&cluster, &words("keyspace move default --home eu --dry-run"), RISK).await;
+    let refusal = run_failing(&cluster, &words("keyspace move default --home eu")).await;
+    assert!(refusal.contains(RISK) && refusal.contains("keyspace goal"), "{refusal}");
+}

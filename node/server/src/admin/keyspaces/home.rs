@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use admin_api::keyspaces::InitialPlacement;
 use base::random::random_u64;
 use base::shell::{option, quote};
-use control::assessment::assess_creation;
+use control::assessment::{Change, Problem, assess_creation};
 use engine::capacity::admit_keyspace;
 use engine::requests::RequestHandle;
+use quorum::goal::SurvivalGoal;
 use quorum::{Configuration, Epoch, Member, Proposal};
 use resources::limits::check_new_keyspace;
 use settings::keyspace::check_name;
@@ -108,21 +109,43 @@ impl KeyspaceAdmin {
 
     /// Moves a keyspace to another home region. This needs a quorum of that keyspace only.
     pub(super) async fn move_home(&self, name: &str, home: String) -> Result<(), KeyspaceError> {
-        let log = self.plan_move(name, &home)?;
+        let log = self.plan_move(name, &home).await?;
         self.write(name, &log, KeyspaceChange::Home { region: home }).await
     }
 
     /// A dry run of [`KeyspaceAdmin::move_home`]. A linearizable read tests the quorum in place of the write.
     pub(super) async fn check_move(&self, name: &str, home: &str) -> Result<(), KeyspaceError> {
-        let log = self.plan_move(name, home)?;
+        let log = self.plan_move(name, home).await?;
         self.await_current_status(name, &log).await
     }
 
     /// Validates a move, and returns the keyspace's log.
-    fn plan_move(&self, name: &str, home: &str) -> Result<RequestHandle, KeyspaceError> {
+    async fn plan_move(&self, name: &str, home: &str) -> Result<RequestHandle, KeyspaceError> {
         let log = self.log_named(name)?;
         self.check_inside(name, home)?;
-        check_home(members_of(&log.status())?, home)?;
+        let status = log.status();
+        check_home(members_of(&status)?, home)?;
+        let Some(goal) = status.goal.as_ref().filter(|_| status.home != home) else {
+            return Ok(log);
+        };
+
+        // M20: the goal gives the new home other weights. Whatever else keeps it from being met does not prevent a move.
+        let change = Change::SetGoal {
+            log: name.to_owned(),
+            goal: SurvivalGoal {
+                survive: goal.survive,
+                home: Some(home.to_owned()),
+                adapt: goal.adapt,
+            },
+        };
+        let mut assessment = log.assess(change).await.map_err(KeyspaceError::temporary)?;
+        assessment
+            .findings
+            .retain(|finding| matches!(finding.problem, Problem::WeakenedWhileDown(_)));
+        let command = format!("`synod keyspace goal` and {}", option("--home", home));
+        assessment
+            .admit(&[])
+            .map_err(|refusal| KeyspaceError::permanent(refusal.with_advice(&command)))?;
         Ok(log)
     }
 
