@@ -25,7 +25,7 @@ pub(super) struct DownVoterRisk {
 }
 
 impl DownVoterRisk {
-    /// Returns the risk of the smallest domain. A node that gets a vote counts as up, because its promotion waits for it.
+    /// Returns the risk of the smallest domain. A new voter counts as up, because its promotion waits for it.
     pub(super) fn find([before, after]: [&Configuration; 2], down: &[NodeId]) -> Option<DownVoterRisk> {
         let is_down = |member: &Member| down.contains(&member.node) && has_vote(before, member.node);
         let staying = Vec::from_iter(voters(after).filter(|it| is_down(it)).map(|it| it.name.as_str()));

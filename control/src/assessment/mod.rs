@@ -8,7 +8,7 @@
 //! | M14: a running node is given up only while its keyspaces are settled | a step needs a replica that never starts |
 //! | M15: etcd's `MemberRemove` counts the node as lost, and waits for its keyspaces | it is destroyed while needed |
 //! | M17: each new fatal failure is a finding or a warning | a second region becomes indispensable unnoticed |
-//! | M20: a change is also judged with the voters that are down | six voters shrink to three, of which one is down, and the next failure stops writes |
+//! | M20: a change is also judged with the voters that are down | the next failure stops writes, unannounced |
 //!
 //! Callers do not select logs or checks. They only state which risks they accept.
 

@@ -64,13 +64,15 @@ Every command takes `-o json`. Standard output then has only JSON, and the exit 
 | a failure, including invalid usage | a last step `failed`, with the error in `text`, and the `risks` to accept |
 | a negative or partial result, as from `status --check` or `backup verify` | only that result |
 
-Each warning of the text is in the JSON too: as a step `warning`, or in the list `warnings` of the result, of each of its elements,
-of a change's preview, or of the step `failed`. Only an empty list and the manifest of `certs client --secret` leave them on
-standard error. A change never ends with the step `waiting`.
+Each warning of the text is in the JSON too: as a step `warning`, or in the list `warnings` of the result, of each of
+its elements, of a change's preview, or of the step `failed`. Only an empty list and the manifest of
+`certs client --secret` leave them on standard error. A change never ends with the step `waiting`.
 
-With `--dry-run`, a command fails with the error and the exit code that it would have without, also for a risk that is not accepted.
+With `--dry-run`, a command fails with the error and the exit code that it would have without, also for a risk that
+is not accepted.
 
-Printed commands are quoted for a shell. Elsewhere, and in the log, control characters in names appear as `\\n` or `\\u001b`.
+Printed commands are quoted for a shell. Elsewhere, and in the log, control characters in names appear as
+`\\n` or `\\u001b`.
 ";
 
 /// A group of common options. They are compared by their text, because a flag's meaning may differ between commands.

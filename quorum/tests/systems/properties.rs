@@ -576,7 +576,8 @@ proptest! {
         };
         let lost: Vec<quorum::NodeId> = (0..8).filter(|bit| gone >> bit & 1 == 1).map(|bit| quorum::NodeId(bit + 1)).collect();
         for system in [Some(spec), SystemSpec::read(&text, &request.members).ok()].into_iter().flatten() {
-            let told = quorum::planner::outage(&request, &system, &request.leadership_under(quorum::NodeId(leader)), &lost);
+            let leadership = request.leadership_under(quorum::NodeId(leader));
+            let told = quorum::planner::outage(&request, &system, &leadership, &lost);
             let Ok(configuration) = try_spec(&regions, system) else {
                 prop_assert!(told.is_err());
                 continue;

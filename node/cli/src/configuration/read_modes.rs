@@ -39,7 +39,8 @@ pub(crate) fn print(trades: &[ReadModeComparison], planned: &LocalReadModel) {
         latency.map(|it| json!({ "read_ms": it.read as f64 / 1000.0, "write_ms": it.write as f64 / 1000.0 }))
     };
     let regions = trades.iter().map(|trade| {
-        json!({ "region": trade.region, "at_leader": to_json(trade.at_leader), "local_reads": to_json(trade.everywhere) })
+        let (at_leader, local_reads) = (to_json(trade.at_leader), to_json(trade.everywhere));
+        json!({ "region": trade.region, "at_leader": at_leader, "local_reads": local_reads })
     });
     let fields = json!({ "read_modes": Vec::from_iter(regions), "writes_per_second": write_rate(planned) });
     let summary = "the mean network latency of both read modes";

@@ -37,7 +37,9 @@ mod tests {
         let verdict = || {
             let keyspaces = [("a", "working"), ("b", "unknown")]
                 .map(|(name, state)| serde_json::json!({ "name": name, "state": state, "voting": [] }));
-            let verdict = serde_json::json!({ "state": "unknown", "summary": "", "weakest": [], "down": [], "keyspaces": keyspaces });
+            let verdict = serde_json::json!({
+                "state": "unknown", "summary": "", "weakest": [], "down": [], "keyspaces": keyspaces,
+            });
             serde_json::from_value(verdict).map_err(VerdictError::from)
         };
         let passed = [Some("a"), Some("b"), Some("c"), None].map(|name| check(verdict(), name).is_ok());

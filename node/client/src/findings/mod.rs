@@ -143,7 +143,7 @@ impl Survey<'_> {
         headline::of(self, findings)
     }
 
-    /// Returns the name of each keyspace that a replica has reported on, with that status. It is the leader's, if known.
+    /// Returns the name of each keyspace that a replica has reported on, with that status: the leader's, if known.
     #[must_use]
     pub fn logs(&self) -> Vec<(&str, &NodeStatus)> {
         if self.keyspaces.is_empty() {

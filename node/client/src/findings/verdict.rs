@@ -39,8 +39,9 @@ pub(super) fn find(survey: &Survey<'_>) -> Vec<Finding> {
 fn isolation(survey: &Survey<'_>) -> Option<Finding> {
     let name = &survey.isolated_node()?.name;
     let text = format!(
-        "{name} reaches no other node, so it cannot tell whether they work. First check the network and the firewall of \
-         {name}, and open the console of another node. Then run `synod status` on a machine that should reach all nodes"
+        "{name} reaches no other node, so it cannot tell whether they work. First check the network and the firewall \
+         of {name}, and open the console of another node. Then run `synod status` on a machine that should reach all \
+         nodes"
     );
     Some(Finding::new(Level::Bad, "What to check first.", text))
 }
@@ -48,8 +49,8 @@ fn isolation(survey: &Survey<'_>) -> Option<Finding> {
 /// Warns that the nodes which a recovery would give up may be working.
 fn before_recovery(survey: &Survey<'_>, verdict: &Verdict) -> Option<Finding> {
     let is_suggested = verdict.recovery_advice.as_deref().is_some_and(suggests_recovery);
-    let text = "This node cannot tell whether the nodes that it does not reach are down, or only cut off from it. First run \
-                `synod status` on a machine that should reach all nodes";
+    let text = "This node cannot tell whether the nodes that it does not reach are down, or only cut off from it. \
+                First run `synod status` on a machine that should reach all nodes";
     let applies = is_suggested && survey.vantage == Vantage::Node && survey.isolated_node().is_none();
     applies.then(|| Finding::new(Level::Advice, OUTAGE_LASTS, text))
 }

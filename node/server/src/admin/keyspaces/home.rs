@@ -129,7 +129,7 @@ impl KeyspaceAdmin {
             return Ok(log);
         };
 
-        // M20: the goal gives the new home other weights. Whatever else keeps it from being met does not prevent a move.
+        // M20: the goal gives the new home other weights. Its other problems do not prevent a move.
         let change = Change::SetGoal {
             log: name.to_owned(),
             goal: SurvivalGoal {

@@ -1,7 +1,7 @@
 //! The console's key browser: the read-only calls of the client API, behind admin authentication.
 //!
-//! If the keyspace has authentication enabled, the caller must also [log in](super::logins) as a user, and sees only the
-//! keys that this user may read. Otherwise the caller sees all keys, and so needs a role that may read all data.
+//! If the keyspace has authentication enabled, the caller must also [log in](super::logins) as a user, and sees only
+//! the keys that this user may read. Otherwise the caller sees all keys, and so needs a role that may read all data.
 //! `?keyspace=NAME` selects a keyspace, which has its own users.
 
 use std::collections::BTreeSet;
@@ -231,7 +231,10 @@ async fn session(call: KeysCall, Extension(actor): Extension<Actor>) -> Result<R
         }
     }
 
-    let encode = |range: &KeyRange| json!({ "key": BASE64_STANDARD.encode(&range.key), "range_end": BASE64_STANDARD.encode(&range.range_end) });
+    let encode = |range: &KeyRange| {
+        let [key, range_end] = [&range.key, &range.range_end].map(|bytes| BASE64_STANDARD.encode(bytes));
+        json!({ "key": key, "range_end": range_end })
+    };
     let body = json!({
         "admin": actor.name,
         "role": call.role.to_string(),

@@ -1,7 +1,8 @@
 //! The users who are logged in through this node's console.
 //!
-//! A user's token is signed and not stored, so nothing but a new password revokes it. The node therefore keeps the token,
-//! and gives the page an ID that it can end. An ID works only in its keyspace, and with the admin token of its login.
+//! A user's token is signed and not stored, so nothing but a new password revokes it. The node therefore keeps the
+//! token, and gives the page an ID that it can end. An ID works only in its keyspace, and with the admin token of its
+//! login.
 
 use std::collections::VecDeque;
 

@@ -1,7 +1,7 @@
 //! Fetches the state of the other nodes for the console, by calls.
 //!
-//! A node measures only its own round-trip times, only a leader knows what blocks its keyspace, and a node has no status
-//! of the keyspaces that are placed elsewhere.
+//! A node measures only its own round-trip times, only a leader knows what blocks its keyspace, and a node has no
+//! status of the keyspaces that are placed elsewhere.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

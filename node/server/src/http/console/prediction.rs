@@ -96,7 +96,7 @@ impl PlannerInput {
         }
     }
 
-    /// Predicts the latencies of `system` without the nodes in `gone`. With a `leader`, its region is taken for the home.
+    /// Predicts the latencies of `system` without the nodes in `gone`. The region of a `leader` is the home.
     pub(super) fn predict(
         &self,
         system: &SystemSpec,

@@ -31,8 +31,8 @@ impl<T> Default for SharedFetch<T> {
 }
 
 impl<T: Send + Sync + 'static> SharedFetch<T> {
-    /// Returns a result that `fits`, and runs `fetch` if there is no fresh one. If that is slow, the result may be up to
-    /// three times as old as requested. `fetch` continues if the caller is gone, so a retry does not start over.
+    /// Returns a result that `fits`, and runs `fetch` if there is no fresh one. If that is slow, the result may be up
+    /// to three times as old as requested. `fetch` continues if the caller is gone, so a retry does not start over.
     pub(super) async fn get(
         &self,
         Freshness { max_age, patience }: Freshness,

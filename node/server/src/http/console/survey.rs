@@ -105,7 +105,7 @@ impl ClusterSurvey {
         reads.everywhere.then(|| reads.planned(recent.writes_per_second, None))
     }
 
-    /// Summarises the keyspaces as `synod status` does. `own_list` has this node's entries for those other than `default`.
+    /// Summarises the keyspaces as `synod status` does. `own_list` has this node's entries, without `default`.
     pub(super) fn summarize_keyspaces(
         &self,
         default: &AdminState,

@@ -1,8 +1,8 @@
 //! M20: a log that survives the loss of any one node, zone or region with the voters that are down now still does after
 //! a change, unless the command has named that risk.
 //!
-//! Each unit is removed in turn, and the rest is asked whether it is a quorum. The check uses none of the functions with
-//! which nodes decide, and none of their predictions.
+//! Each unit is removed in turn, and the rest is asked whether it is a quorum. The check uses none of the functions
+//! with which nodes decide, and none of their predictions.
 
 use std::collections::BTreeSet;
 
