@@ -14,12 +14,12 @@ export class Cluster {
    * Starts a node in each of `regions`, which may have a zone after a comma. The nodes are named n1, n2 and so on.
    * With `relayed`, their links can be cut. With `certificates`, both ports require a client certificate.
    */
-  static async start(regions, { relayed = false, certificates = false } = {}) {
+  static async start(regions, { relayed = false, certificates = false, settings = [] } = {}) {
     const cluster = new Cluster();
     try {
       await cluster.#init(regions, certificates);
       if (relayed) await cluster.#relayLinks();
-      for (const index of regions.keys()) cluster.start(index);
+      for (const index of regions.keys()) cluster.start(index, ...settings);
       await until("the cluster is created", () => cluster.run("bootstrap"));
     } catch (error) {
       await cluster[Symbol.asyncDispose]();

@@ -34,7 +34,10 @@ test("an isolated node neither advises a recovery nor shows old values as curren
   await put(cluster.nodes[0].clients, "price", "new");
   await headline(page, "This node is isolated.");
   await says(summary(page), /console of another node/);
-  assert.equal(await summary(page).getByRole("link").count(), 2);
+  for (const name of ["n1", "n2"]) {
+    await summary(page).getByRole("link", { name }).waitFor();
+    await button(page, `${name}, does not respond`).waitFor();
+  }
   await button(page, "price").click();
   await says(page.locator("#versions"), "This may be old");
   assert.deepEqual(await page.locator(".versions pre").allTextContents(), ["old"]);

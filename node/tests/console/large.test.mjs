@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { button, inspect, open, says } from "./browser.mjs";
-import { Demo } from "./demo.mjs";
+import { Cluster } from "./cluster.mjs";
 import { until } from "./support.mjs";
 
 const REGIONS = {
@@ -18,10 +18,12 @@ const REGIONS = {
   "ap-southeast-1": 1,
 };
 
-test("the map is legible, and the search for the best system shows its progress", async (t) => {
-  const demo = await Demo.start(REGIONS);
-  t.after(() => demo.stop());
-  const page = await open(demo.page(0));
+test("the map is legible, and the search for the best system shows its progress", async () => {
+  const regions = Object.entries(REGIONS).flatMap(([region, nodes]) => Array(nodes).fill(region));
+  // With the default timing, so many nodes overload a busy machine.
+  const settings = ["timing.heartbeat_interval=1s", "timing.election_timeout=6s"];
+  await using cluster = await Cluster.start(regions, { settings });
+  const page = await open(cluster.page(0));
   await until("all round trips are known", async () => (await page.locator("#chart .distance").count()) === 8);
   assert.equal(await page.locator("#chart .member").count(), 15);
   await inspect(page, "large-map", ".stage");
@@ -38,7 +40,7 @@ test("the map is legible, and the search for the best system shows its progress"
   });
   await button(page, "Find the best").click();
   await page.getByRole("progressbar").waitFor();
-  await button(page, /^ap-southeast-1, /).click();
+  await button(page, /^n15, /).click();
   await says(page, "Writes continue.");
   await inspect(page, "large-search", "section:has(#systems)");
   resolve();

@@ -9,7 +9,7 @@ function notes(view, member) {
   if (view.outdated) return member.node === view.node ? ["bad", view.outdated.state] : ["warn", "unknown"];
   if (!votes(member)) return ["bad", absence(member) + (member.on_leave ? ", in maintenance" : "")];
   if (member.on_leave && !page?.draining) return ["warn", "in maintenance: may stop"];
-  if (!page) return ["", "up; reports no details"];
+  if (!page) return ["warn", "reports no status"];
   if (page.catching_up) return ["warn", `catching up, ${page.catching_up.percent} %`];
   if (page.draining) return ["warn", "draining"];
   if (page.handing_over) return ["warn", "transferring leadership"];

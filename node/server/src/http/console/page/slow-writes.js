@@ -77,7 +77,7 @@ function row({ cause, count, last_age_ms, keyspaces, origins, median }) {
   return html(
     "tr",
     { "data-key": JSON.stringify(cause) },
-    values.map((value, index) => cell(HEADS[index], value)),
+    values.map((value, index) => cell(HEADS[index], value, index === 0 && "long")),
   );
 }
 

@@ -91,7 +91,7 @@ const consoles = new Map();
 function otherConsoles(view) {
   const others = (view?.members ?? []).filter(({ node, name }) => node !== view.node && consoles.has(name));
   // An isolated node cannot tell which of the others run.
-  const responding = others.filter(({ up }) => up);
+  const responding = others.filter(({ page }) => page);
   const links = (responding.length ? responding : others).map(({ name }, index) => [
     index > 0 && ", ",
     html("a", { href: consoles.get(name) }, name),
