@@ -259,6 +259,22 @@ pub(super) fn assess_placement(subject: &Subject<'_>, rule: &PlacementRule, asse
 
     subject.compare_tolerance(subject.present, transition.end(), subject.survive(), assessment);
     assessment.plan(subject.name(), subject.present, transition.end());
+
+    // Even if the members stay, a goal gives a new home other weights.
+    if transition.steps().is_empty()
+        && let Some(goal) = &subject.log.goal
+        && rule.home.as_ref().is_some_and(|home| *home != subject.log.home)
+    {
+        let goal = SurvivalGoal {
+            survive: goal.survive,
+            home: rule.home.clone(),
+            adapt: goal.adapt,
+        };
+        if let Some(derived) = derive(subject, &goal) {
+            compare_derived_while_down(subject, &goal, &derived, assessment);
+            assessment.plan(subject.name(), subject.present, &derived);
+        }
+    }
 }
 
 /// Assesses a new goal. With all voters up, a derived quorum system has only the risks that the goal states (G1). So it
@@ -281,9 +297,19 @@ pub(super) fn assess_goal(subject: &Subject<'_>, goal: &SurvivalGoal, assessment
         assessment.add(subject.name(), problem);
     }
 
+    compare_derived_while_down(subject, goal, &derived, assessment);
+}
+
+/// M20: adds the risk that the configuration `derived` from a goal has because voters are down.
+fn compare_derived_while_down(
+    subject: &Subject<'_>,
+    goal: &SurvivalGoal,
+    derived: &Configuration,
+    assessment: &mut Assessment,
+) {
     // M6: a leader that adapts changes the weights for the voters that are down, so its goal may be the repair.
     let is_open = |risk| !goal.adapt && is_open_under(Some(goal.survive), risk);
-    subject.compare_while_down([subject.present, &derived], is_open, assessment);
+    subject.compare_while_down([subject.present, derived], is_open, assessment);
 }
 
 /// Returns the configuration that a leader derives from the goal while no node counts as lost.

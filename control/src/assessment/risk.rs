@@ -98,6 +98,12 @@ impl Risk {
         matches!(self, Risk::Behind | Risk::OneDisk | Risk::OneZone)
     }
 
+    /// Returns whether the risk is that one more failure stops a log.
+    #[must_use]
+    pub fn is_outage(self) -> bool {
+        FailureDomain::ALL.map(Risk::outage).contains(&self)
+    }
+
     pub(super) fn data_loss(domain: FailureDomain) -> Risk {
         match domain {
             FailureDomain::Node => Risk::OneDisk,

@@ -21,6 +21,7 @@ async fn a_change_that_leaves_no_spare_node_waits_for_the_voter_that_is_down() {
     for command in [&words("member remove n4 n5")[..], &words("member demote n4 n5"), &apply] {
         let preview = run_until(&cluster, &[command, &["--dry-run"]].concat(), RISK).await;
         assert!(preview.contains("--accept-risk one-node-stops"), "{preview}");
+        run_failing(&cluster, &[command, &["--dry-run"]].concat()).await;
         let waited = run_failing(&cluster, &[command, &["--wait", "1s"]].concat()).await;
         assert!(
             waited.contains("not finished within") && waited.contains(RISK),
@@ -70,11 +71,15 @@ async fn a_change_that_leaves_no_spare_node_waits_for_the_voter_that_is_down() {
 async fn a_goal_does_not_move_its_weights_to_a_voter_that_is_down() {
     let mut cluster = Cluster::prepare_in_regions(&["us", "us", "eu", "eu", "ap"], "majority");
     cluster.bootstrap().await;
-    let goal = "keyspace goal default --survive zone --home us --accept-risk one-region";
-    run_ok(&cluster, &words(goal)).await;
+    let create = "keyspace create orders --survive zone --home us --accept-risk one-region";
+    run_ok(&cluster, &words(create)).await;
     cluster.members[2].kill();
 
-    run_until(&cluster, &words("keyspace move default --home eu --dry-run"), RISK).await;
-    let refusal = run_failing(&cluster, &words("keyspace move default --home eu")).await;
+    run_until(&cluster, &words("keyspace move orders --home eu --dry-run"), RISK).await;
+    let refusal = run_failing(&cluster, &words("keyspace move orders --home eu")).await;
     assert!(refusal.contains(RISK) && refusal.contains("keyspace goal"), "{refusal}");
+
+    let place = "keyspace place orders --all-nodes --home eu --dry-run";
+    let preview = run_failing(&cluster, &words(place)).await;
+    assert!(preview.contains(RISK) && preview.contains("3=2, 4=2"), "{preview}");
 }

@@ -40,10 +40,22 @@ impl ConfigComparison<'_> {
 
     /// Fails if the change is invalid, or has risks that are not accepted.
     pub(crate) fn check_risks(&self) -> Result<()> {
+        self.check(self.open_findings())
+    }
+
+    /// Like [`ConfigComparison::check_risks`], but also fails if the command would wait for voters that are down (M20).
+    /// Unlike a wait for a lagging node, that one ends with an error unless somebody acts.
+    pub(crate) fn check_dry_run(&self) -> Result<()> {
+        self.check_risks()?;
+        let mut waiting = self.findings();
+        waiting.retain(|finding| finding.accept_risk.is_some_and(Risk::is_outage) && !self.is_accepted(finding));
+        self.check(waiting)
+    }
+
+    fn check(&self, open: Vec<FindingReport>) -> Result<()> {
         if let Some(obstacle) = self.hard_obstacles().first() {
             bail!("rejected: {obstacle}");
         }
-        let open = self.open_findings();
         if let Some(finding) = open.iter().find(|finding| finding.accept_risk.is_none()) {
             bail!("rejected: {}", finding.reason);
         }

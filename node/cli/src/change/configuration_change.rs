@@ -165,6 +165,9 @@ impl ConfigurationChange<'_> {
                 json["grid_variants"] = grid::variants_json(after);
             }
             print_preview(&comparison.table(), json, dry_run);
+            if dry_run {
+                return comparison.check_dry_run();
+            }
             comparison.check_risks()?;
             following.extend(comparison.following().iter().flat_map(|it| it.keyspaces.clone()));
         }

@@ -209,7 +209,10 @@ impl GoalRequest<'_> {
         // While all members vote, the node has no risk to accept, and no reason to wait.
         let live = nodes.live(self.name);
         if live.is_ok_and(|live| !Availability::evaluate(&live).unavailable().is_empty()) {
-            return nodes.send_with_retries(&request(RiskKind::to_risks(self.accept)));
+            // The node judges no other risks of a goal.
+            let mut accept = RiskKind::to_risks(self.accept);
+            accept.retain(|risk| risk.is_outage());
+            return nodes.send_with_retries(&request(accept));
         }
         nodes.send(&request(Vec::new()))
     }

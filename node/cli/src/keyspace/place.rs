@@ -163,6 +163,9 @@ impl PlaceArgs {
             accept: &accept,
         };
         comparison.print();
+        if self.dry_run {
+            return comparison.check_dry_run();
+        }
         comparison.check_risks()
     }
 }

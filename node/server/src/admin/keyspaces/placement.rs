@@ -91,6 +91,12 @@ impl KeyspaceAdmin {
         } else if let (false, Some(region)) = (request.dry_run, rule.home) {
             self.write(name, &log, KeyspaceChange::Home { region }).await?;
         }
+        // Only the assessment predicts the weights that a goal gives a new home.
+        let reweighted = assessment
+            .planned
+            .iter()
+            .find(|change| change.log == name && planned.is_same(&present));
+        let planned = reweighted.map_or(&planned, |change| &change.after);
         Ok(json!({
             "present": present.proposal(),
             "planned": planned.proposal(),
