@@ -97,6 +97,12 @@ impl LogSource {
         self.progress.placement().is_some() && !self.is_member_inside(self.replica.status().node)
     }
 
+    /// Returns whether this node's role allows it to lead the log.
+    pub(super) fn may_lead(&self) -> bool {
+        let status = self.replica.status();
+        status.member(status.node).is_some_and(|member| member.role.leads())
+    }
+
     /// Returns whether `node` is a member of the log, in a region that the adopted placement allows.
     pub(super) fn is_member_inside(&self, node: NodeId) -> bool {
         let (status, placement) = (self.replica.status(), self.progress.placement());

@@ -196,7 +196,12 @@ impl Availability {
     fn describe_elections(&self) -> Option<String> {
         let stuck = self.verdict.keyspaces.iter().filter(|it| it.can_elect == Some(false));
         let stuck: Vec<String> = stuck.map(|keyspace| keyspace.name.clone()).collect();
+        // Members that have just failed may be the reason why writes have stopped.
+        let responsive = self.voters_without(&[self.unavailable(), self.unresponsive.clone()].concat());
+        let is_uncertain =
+            self.log().state == State::Stopped && !self.unresponsive.is_empty() && !responsive.has_quorum(Phase::One);
         Some(match (self.log().can_elect?, stuck.is_empty()) {
+            (true, true) if is_uncertain => "an election needs nodes that did not respond".to_owned(),
             (true, true) => "a new leader can be elected".to_owned(),
             (true, false) => format!("{CANNOT_ELECT} in {}", abbreviate(&stuck)),
             (false, _) => CANNOT_ELECT.to_owned(),
