@@ -97,10 +97,16 @@ impl LogSource {
         self.progress.placement().is_some() && !self.is_member_inside(self.replica.status().node)
     }
 
-    /// Returns whether this node's role allows it to lead the log.
+    /// Returns whether this node may lead the log, as far as its role is known.
     pub(super) fn may_lead(&self) -> bool {
         let status = self.replica.status();
-        status.member(status.node).is_some_and(|member| member.role.leads())
+        let own = status.newest().and_then(|it| {
+            it.configuration
+                .members
+                .iter()
+                .find(|member| member.node == status.node)
+        });
+        own.is_none_or(|member| member.role.leads())
     }
 
     /// Returns whether `node` is a member of the log, in a region that the adopted placement allows.

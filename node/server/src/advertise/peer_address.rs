@@ -147,7 +147,7 @@ impl AddressCheck {
             "this node runs at {actual}, but its recorded peer address is {recorded}, where it does not respond. \
              If it has moved, {preparation}run: synod member update {} --address {}{}",
             own.name,
-            quote(actual.to_string()),
+            quote(actual),
             url.map_or_else(String::new, |url| format!(" --client-url {}", quote(url)))
         )
     }
