@@ -211,7 +211,7 @@ def check_fault(stage: Stage, setup: str, fault: Fault) -> bool:
     print(f"| {setup} | {fault.kind} | {fault.place} | {right} of {len(writes)} | {others} | {result} |", flush=True)
     with Path(stage.folder, "wrong-causes.jsonl").open("a") as file:
         file.writelines(json.dumps({"fault": f"{fault.kind}, {fault.place}"} | write) + "\n" for write in wrong)
-    return passed
+    return bool(passed)
 
 
 def describe(cause: Object) -> str:
