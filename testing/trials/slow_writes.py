@@ -204,14 +204,14 @@ def check_fault(stage: Stage, setup: str, fault: Fault) -> bool:
 
     wrong = [write for write in writes if not fault.is_named_by(write["cause"])]
     right = len(writes) - len(wrong)
-    passed = right >= REQUIRED_SHARE * wanted
+    passed: bool = right >= REQUIRED_SHARE * wanted
     causes = Counter(describe(write["cause"]) for write in wrong)
     others = ", ".join(f"{count} {cause}" for cause, count in causes.most_common())
     result = "ok" if passed else "FAILED"
     print(f"| {setup} | {fault.kind} | {fault.place} | {right} of {len(writes)} | {others} | {result} |", flush=True)
     with Path(stage.folder, "wrong-causes.jsonl").open("a") as file:
         file.writelines(json.dumps({"fault": f"{fault.kind}, {fault.place}"} | write) + "\n" for write in wrong)
-    return bool(passed)
+    return passed
 
 
 def describe(cause: Object) -> str:
