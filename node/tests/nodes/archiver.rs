@@ -429,8 +429,9 @@ async fn the_status_names_followers_that_could_not_archive() {
     cluster.until("n2 aborts its test", has_aborted).await;
     let is_clean = async || (bucket.count(&["write-test"]) == 0).then_some(());
     cluster.until("the test has left nothing", is_clean).await;
-    let text = run_until(&cluster, &["status"], wrong).await;
-    assert!(!text.contains("IF n2 LED"), "{text}");
+    // A node reuses its peers' reports for two seconds.
+    let is_cleared = async || (!run_until(&cluster, &["status"], wrong).await.contains("IF n2 LED")).then_some(());
+    cluster.until("the status names only n3", is_cleared).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -50,8 +50,15 @@ async fn a_placed_keyspace_is_named_before_it_stops_and_blocks_no_other_node() {
     )
     .await;
     let printed = run_until(&cluster, &["maintenance", "request", "n2", "-o", "json"], "stops").await;
-    let permit: Value = serde_json::from_str(&printed).expect("JSON");
+    let (document, _) = printed
+        .split_once("synod maintenance: ")
+        .expect("the warning on standard error");
+    let permit: Value = serde_json::from_str(document).expect("JSON");
     assert_eq!(permit["stops"], json!(["orders"]));
+    assert!(
+        permit["warnings"].to_string().contains("orders has no quorum"),
+        "{permit}"
+    );
     let settings = format!("--settings={}", cluster.members[1].settings().display());
     for command in [
         &["maintenance", "request", "n2"][..],

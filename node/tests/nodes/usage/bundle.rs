@@ -108,6 +108,7 @@ async fn a_bundle_has_no_planted_secret() {
     let endpoint = cluster.members[0].endpoint();
     for line in [
         "put planted-key planted-value",
+        "get planted-key",
         "user add app:planted-user-password",
         "role add reader",
         "role grant-permission reader read planted-range",
