@@ -174,7 +174,15 @@ def find_mistake(mistake, is_first_start, synod, started):
         # An open connection survives on small packets.
         cluster.kill(3)
         cluster.start(3)
-    text = cluster.await_output("status", *causes, at=cluster.nodes)
+
+    def names_causes():
+        cluster.run("status", at=cluster.nodes)
+        lines = cluster.last_output.splitlines()
+        # Connections with the same cause share a line, so other addresses may come between an address and its cause.
+        return all(any(all(part in line for part in cause.split(": ", 1)) for line in lines) for cause in causes)
+
+    until(f"synod status prints {causes}", names_causes)
+    text = cluster.last_output
     print(text)
     assert "synod recover" not in text, "it advises a recovery"
     assert is_first_start or "down:" not in text.splitlines()[0], "it calls a running node down"
