@@ -182,7 +182,7 @@ impl PlanRequest {
         Leadership::new(Some(leader), home, &self.members, &self.reluctance)
     }
 
-    /// Returns the [successors](crate::succession::successors) of the leader while the members in `gone` are down.
+    /// Returns the [`successors`] of the leader while the members in `gone` are down.
     pub(super) fn successors(&self, configuration: &Configuration, leadership: &Leadership, gone: NodeSet) -> Vec<u8> {
         let region = |member: &Member| self.region_index(&member.region);
         let lost = leadership
