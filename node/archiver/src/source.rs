@@ -100,12 +100,7 @@ impl LogSource {
     /// Returns whether this node may lead the log, as far as its role is known.
     pub(super) fn may_lead(&self) -> bool {
         let status = self.replica.status();
-        let own = status.newest().and_then(|it| {
-            it.configuration
-                .members
-                .iter()
-                .find(|member| member.node == status.node)
-        });
+        let own = status.newest_members().iter().find(|member| member.node == status.node);
         own.is_none_or(|member| member.role.leads())
     }
 

@@ -193,11 +193,16 @@ impl Availability {
         parts.join("; ")
     }
 
+    /// Returns the voters as if those that did not respond were down too.
+    fn responsive_voters(&self) -> Voters {
+        self.voters_without(&[self.unavailable(), self.unresponsive.clone()].concat())
+    }
+
     fn describe_elections(&self) -> Option<String> {
         let stuck = self.verdict.keyspaces.iter().filter(|it| it.can_elect == Some(false));
         let stuck: Vec<String> = stuck.map(|keyspace| keyspace.name.clone()).collect();
         // Members that have just failed may be the reason why writes have stopped.
-        let responsive = self.voters_without(&[self.unavailable(), self.unresponsive.clone()].concat());
+        let responsive = self.responsive_voters();
         let is_uncertain =
             self.log().state == State::Stopped && !self.unresponsive.is_empty() && !responsive.has_quorum(Phase::One);
         Some(match (self.log().can_elect?, stuck.is_empty()) {
@@ -222,7 +227,7 @@ impl Availability {
     fn tolerance_condition(&self) -> Option<String> {
         let tolerance = self.verdict.tolerance.filter(|tolerance| tolerance.nodes > 0)?;
         let names = self.list_members("if", |node| self.unresponsive.contains(&node))?;
-        let responsive = self.voters_without(&[self.unavailable(), self.unresponsive.clone()].concat());
+        let responsive = self.responsive_voters();
         let holds = |domain| {
             let slack = |phase| responsive.slack(phase, domain).ok().flatten();
             slack(Phase::One).min(slack(Phase::Two)) >= Some(tolerance.of(domain))

@@ -18,7 +18,7 @@ use crate::calls::overviews::{KeyspacesOverview, NodeOverview};
 use crate::calls::{self, CallClient};
 
 /// How long a request waits for the peers. It exceeds the timeout of the call `Overview`.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REFRESH_WAIT: Duration = Duration::from_secs(2);
 const NODES_MAX_AGE: Duration = Duration::from_secs(1);
 /// The keyspaces are fetched less often the more there are, which bounds the traffic.
 const KEYSPACES_MAX_AGE: Duration = Duration::from_secs(2);
@@ -65,7 +65,7 @@ impl Peers {
         };
         let freshness = Freshness {
             max_age: NODES_MAX_AGE,
-            patience: PATIENCE,
+            max_wait: REFRESH_WAIT,
         };
         let fetch = fetch_nodes(caller.connected_peers(own), caller, own.cluster_id);
         self.nodes.get(freshness, |_| true, fetch).await.unwrap_or_default()
@@ -79,7 +79,7 @@ impl Peers {
         let count = u32::try_from(names.len()).unwrap_or(u32::MAX);
         let freshness = Freshness {
             max_age: KEYSPACES_MAX_AGE.max(MAX_AGE_PER_KEYSPACE * count),
-            patience: PATIENCE,
+            max_wait: REFRESH_WAIT,
         };
         let fetch = fetch_keyspaces(caller.connected_peers(own), caller, names.to_vec());
         let fetched = self.keyspaces.get(freshness, |known| known.asked == names, fetch);

@@ -13,7 +13,7 @@ use super::shared_fetch::{Freshness, SharedFetch};
 
 const FRESHNESS: Freshness = Freshness {
     max_age: Duration::from_secs(60),
-    patience: Duration::from_secs(100),
+    max_wait: Duration::from_secs(100),
 };
 
 /// Runs the planner, and keeps its last result.

@@ -18,7 +18,7 @@ pub(super) struct Freshness {
     /// The age from which on a request starts the operation again.
     pub(super) max_age: Duration,
     /// How long the request then waits for it.
-    pub(super) patience: Duration,
+    pub(super) max_wait: Duration,
 }
 
 impl<T> Default for SharedFetch<T> {
@@ -35,7 +35,7 @@ impl<T: Send + Sync + 'static> SharedFetch<T> {
     /// to three times as old as requested. `fetch` continues if the caller is gone, so a retry does not start over.
     pub(super) async fn get(
         &self,
-        Freshness { max_age, patience }: Freshness,
+        Freshness { max_age, max_wait }: Freshness,
         fits: impl Fn(&T) -> bool,
         fetch: impl Future<Output = T> + Send + 'static,
     ) -> Option<Arc<T>> {
@@ -56,7 +56,7 @@ impl<T: Send + Sync + 'static> SharedFetch<T> {
                 drop(turn);
             });
         }
-        let _ = timeout(patience, updates.changed()).await;
+        let _ = timeout(max_wait, updates.changed()).await;
         younger_than(3 * max_age)
     }
 }
@@ -70,9 +70,9 @@ mod tests {
     #[tokio::test]
     async fn a_retry_gets_the_result_of_the_first_attempt_unless_that_no_longer_fits() {
         let shared = SharedFetch::default();
-        let freshness = |patience| Freshness {
+        let freshness = |max_wait| Freshness {
             max_age: Duration::from_secs(3600),
-            patience: Duration::from_secs(patience),
+            max_wait: Duration::from_secs(max_wait),
         };
         let (finish, finished) = oneshot::channel();
         let slow = async { finished.await.expect("sent") };
