@@ -6,6 +6,9 @@
 //!
 //! Nodes that cannot reach each other can both acquire the lock. So a node asks its peers again between the assessment and
 //! the proposal, and gives up unless the [`LockSurvey`]s confirm that the lock was exclusive (M12).
+//!
+//! A proposal can outlast its lock, if it times out or its node crashes. So the next change begins with a
+//! [`WriteBarrier`] (M21).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -36,6 +39,31 @@ pub enum LockDecision {
     Wait,
     /// Withdraw the announcement, and start again later.
     Yield,
+}
+
+/// M21: a no-op that a node commits in `default` between acquiring the lock and assessing its change. A read would miss
+/// an earlier change that the leader has proposed, but that is not chosen yet.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum WriteBarrier {
+    /// The change fails unless the no-op is committed.
+    Required,
+    /// The change goes on if the no-op fails.
+    Optional,
+    /// No no-op is proposed.
+    Skipped,
+}
+
+impl WriteBarrier {
+    /// Returns the barrier of a change. One that is not committed in `default` needs no quorum there.
+    #[must_use]
+    pub fn for_change(commits_in_default: bool, default_has_leader: bool) -> WriteBarrier {
+        match (commits_in_default, default_has_leader) {
+            _ if mutated(ControlMutant::WriteBarrierSkipped) => WriteBarrier::Skipped,
+            (true, _) => WriteBarrier::Required,
+            (false, true) => WriteBarrier::Optional,
+            (false, false) => WriteBarrier::Skipped,
+        }
+    }
 }
 
 /// The changes for which one node has most recently acquired the lock, whether or not they have ended.

@@ -129,6 +129,8 @@ paxos::mutants! {
     ChangeLockIgnored = "change-lock-ignored", "M1";
     /// A change is proposed although another node has acquired the lock during a partition.
     ChangeLockUnconfirmed = "change-lock-unconfirmed", "M12";
+    /// A change is assessed after a read, although an earlier one may be proposed and not chosen yet.
+    WriteBarrierSkipped = "write-barrier-skipped", "M21";
     /// A recovery reports no loss if the lost members form no phase-1 quorum.
     RecoveryCountsPhaseOne = "recovery-counts-phase-one", "R11";
     /// A recovery relies on a survivor's vote although the lost members form a phase-2 quorum.

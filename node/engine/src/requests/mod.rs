@@ -31,10 +31,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use paxos::effect::Input;
-use paxos::{RiskWaivers, Slot};
+use paxos::{RejectionReason, RiskWaivers, Slot};
 use quorum::{Configuration, Epoch};
-use storage::machine::DeferredReads;
 use storage::machine::reply::CommandResult;
+use storage::machine::{Command, DeferredReads, Txn};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use assessor::AssessorLink;
@@ -182,6 +182,19 @@ impl RequestHandle {
     /// As [`RequestHandle::propose`]; a read has no effect, so a refusal and an unknown outcome mean the same.
     pub async fn read_barrier(&self, timeout: Duration) -> Result<Slot, RequestError> {
         self.call_idempotent(ReadBarrier, self.deadlines(timeout)).await
+    }
+
+    /// M21: like [`RequestHandle::read_barrier`], but also waits for the writes that the leader has only proposed. It
+    /// commits an empty transaction, which changes neither the revision nor any key.
+    ///
+    /// # Errors
+    /// Returns only [`RequestError::Refused`], because the transaction has no effect.
+    pub async fn write_barrier(&self, timeout: Duration) -> Result<(), RequestError> {
+        match self.propose(Command::Txn(Txn::default()).encode(), timeout).await {
+            Ok(_) => Ok(()),
+            Err(refusal @ RequestError::Refused(_)) => Err(refusal),
+            Err(_) => Err(RequestError::Refused(RejectionReason::NoQuorum)),
+        }
     }
 
     /// Sends a query to the leader's node (K2). The query may be resent, so it must be idempotent.

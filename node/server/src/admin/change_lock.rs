@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use base::random::random_u64;
-use control::change_lock::{Announcement, LockDecision, LockSurvey};
+use control::change_lock::{Announcement, LockDecision, LockSurvey, WriteBarrier};
 use control::view::{ClusterView, DEFAULT_KEYSPACE, LogView};
 use engine::requests::{ChangeLock, ConfirmedLock, RequestError};
 use quorum::NodeId;
@@ -26,6 +26,9 @@ const REPEATED_CALL_TIMEOUT: Duration = Duration::from_millis(800);
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The timeout of a required write barrier. It is long, so that a member with a slow disk can be removed.
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The responses of this node and its peers.
 struct Responses {
     announced: Vec<Announcement>,
@@ -37,7 +40,7 @@ struct Responses {
     unchecked: BTreeSet<NodeId>,
 }
 
-/// Waits until no other change conflicts with one of the keyspace `log`.
+/// Waits until no other change conflicts with one of the keyspace `log`, and then commits its [`WriteBarrier`].
 pub(crate) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<ChangeLock, RequestError> {
     acquire_despite(logs, log, None).await
 }
@@ -63,6 +66,7 @@ pub(crate) async fn acquire_despite(
             LockDecision::Proceed => {
                 info!(keyspace = log, "change lock acquired");
                 logs.announcements.record_acquired(&own);
+                commit_barrier(logs, log).await?;
                 return Ok(ChangeLock::new(guard, confirm(logs.clone(), own, responses)));
             }
             LockDecision::Wait => kept = Some(guard),
@@ -73,6 +77,16 @@ pub(crate) async fn acquire_despite(
     Err(unchecked.map_or(RequestError::ChangeInProgress, RequestError::PeerUnchecked))
 }
 
+/// M21: waits for the changes whose locks have ended while they were proposed.
+async fn commit_barrier(logs: &ClusterLogs, log: &str) -> Result<(), RequestError> {
+    match WriteBarrier::for_change(log == DEFAULT_KEYSPACE, logs.default.status().leader.is_some()) {
+        WriteBarrier::Required => logs.default.write_barrier(BARRIER_TIMEOUT).await?,
+        WriteBarrier::Optional => _ = logs.default.write_barrier(LEADER_TIMEOUT).await,
+        WriteBarrier::Skipped => {}
+    }
+    Ok(())
+}
+
 /// Locks `default` for an automatic change that was assessed with `view`. Fails if the permits or a keyspace have
 /// changed since then.
 ///
@@ -80,7 +94,6 @@ pub(crate) async fn acquire_despite(
 /// so it takes the lock only after it has passed, and its retries keep no repair waiting.
 pub(crate) async fn acquire_for(logs: &ClusterLogs, view: &ClusterView) -> Result<ConfirmedLock, RequestError> {
     let lock = acquire(logs, DEFAULT_KEYSPACE).await?;
-    logs.default.read_barrier(LEADER_TIMEOUT).await?;
     let known = logs.state.keyspaces().ok_or(RequestError::StateIncomplete)?;
     let is_unchanged = |log: &LogView| {
         known.catalogue.get(log.name()) == log.row.as_ref() && logs.later_configurations(log).is_empty()

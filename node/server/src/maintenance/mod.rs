@@ -209,8 +209,8 @@ impl MaintenanceManager {
                 {
                     let acquired = change_lock::acquire(&self.logs, DEFAULT_KEYSPACE).await;
                     lock = Some(acquired.map_err(|error| match error {
-                        RequestError::PeerUnchecked(_) => PermitError::Lock(error),
-                        _ => PermitError::Contended,
+                        RequestError::ChangeInProgress => PermitError::Contended,
+                        _ => PermitError::Lock(error),
                     })?);
                 }
                 PermitDecision::Grant(change) => {

@@ -37,6 +37,8 @@ pub(crate) struct DriverPlan {
     pub(crate) uses_etcd_removal: bool,
     /// Whether the administrator otherwise uses the CLI, which changes members in steps, or the HTTP API.
     pub(crate) prefers_cli: bool,
+    /// M21: whether a placement that is requested at the leader of `default` times out at once, which ends its lock.
+    pub(crate) abandons_placements: bool,
 }
 
 impl DriverPlan {
@@ -57,6 +59,7 @@ impl DriverPlan {
             fails_lock_calls: random.chance(200),
             uses_etcd_removal: random.chance(500),
             prefers_cli: random.chance(600),
+            abandons_placements: random.chance(200),
         }
     }
 
@@ -64,7 +67,7 @@ impl DriverPlan {
     pub(super) fn is_needed_by(mutant: Mutant) -> bool {
         matches!(
             mutant.rule(),
-            "L13" | "X6" | "E15" | "E16" | "M9" | "M10" | "M11" | "M12" | "M14" | "M15"
+            "L13" | "X6" | "E15" | "E16" | "M9" | "M10" | "M11" | "M12" | "M14" | "M15" | "M21"
         ) || matches!(
             mutant,
             Mutant::Core(CoreMutant::SnapshotSourcePinned)

@@ -71,6 +71,7 @@ impl ControlFeature {
             "M9" | "M10" | "M12" | "M14" | "M15" => Some(&[Members, Systems]),
             "M16" => Some(&[Members, Systems]),
             "M17" => Some(&[Members, Labels, SelfJoin]),
+            "M21" => Some(&[Labels, Placements]),
             "V6" if matches!(mutant, Mutant::Control(_)) => Some(&[Members, Placements, Permits]),
             "S3" => Some(&[]),
             "S4" => Some(&[Labels]),

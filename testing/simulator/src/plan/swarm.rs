@@ -291,6 +291,7 @@ impl Plan {
             if DriverPlan::is_needed_by(mutant) {
                 self.driver.has_two_administrators = matches!(mutant.rule(), "M1" | "M12");
                 self.driver.fails_lock_calls = mutant.rule() == "M12";
+                self.driver.abandons_placements = mutant.rule() == "M21";
                 self.driver.has_lasting_faults = matches!(mutant.rule(), "E15" | "M10" | "M11");
                 self.driver.prefers_cli = false;
                 self.driver.fills_any_disks = mutant.rule() == "M11";

@@ -37,7 +37,10 @@ impl KeyspaceAdmin {
             ));
         }
         let lock = self.lock_changes(name).await?;
-        let known = self.read_catalogue().await?;
+        // M21: the barrier of a keyspace's lock is optional, but a placement is committed in `default`.
+        let barrier = self.default.requests.write_barrier(self.default.request_timeout).await;
+        barrier.map_err(|failure| KeyspaceError::request_failed(DEFAULT, failure))?;
+        let known = self.cached_catalogue()?;
         let row = catalogue_entry(&known, name)?;
         let log = self.log_named(name)?;
         let (status, cluster_status) = (log.status(), self.default.requests.status());

@@ -459,5 +459,12 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             outcome: "After a partition, two conflicting changes are proposed, each assessed without the other.",
             expected: Killed(QuorumKept),
         },
+        CatalogueEntry {
+            name: "write-barrier-skipped",
+            title: "A proposal that outlasts its lock",
+            change: "A node only reads `default` before it assesses a change.",
+            outcome: "It misses a placement whose node has crashed. Both changes are chosen, and leave a keyspace one voter.",
+            expected: Killed(RiskAnnounced),
+        },
     ],
 };

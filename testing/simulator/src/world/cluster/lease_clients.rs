@@ -364,6 +364,7 @@ impl Cluster {
             // Omit the reply's content from the comparison, because the reference store keeps no catalogue of
             // keyspaces and no permits. So it cannot know either whether a keyspace exists.
             let result = match &told.result {
+                Ok(Reply::Txn(_)) => told.result.clone(),
                 Ok(_) | Err(KvError::KeyspaceExists | KvError::KeyspaceNotFound) => Ok(Reply::Keyspace(None)),
                 failed => failed.clone(),
             };

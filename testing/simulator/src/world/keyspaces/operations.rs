@@ -1,10 +1,11 @@
 //! Runs the operations of the administrator and of the nodes, concurrently. Each polls a view at one node, decides
 //! from that view alone, and makes at most one request. A deletion repeats that after each seal.
 
-use control::change_lock::{Announcement, LockDecision, LockSurvey};
+use control::change_lock::{Announcement, LockDecision, LockSurvey, WriteBarrier};
 use control::view::ClusterView;
 use quorum::NodeSet;
 use storage::machine::reply::Reply;
+use storage::machine::{Command, Txn};
 
 use super::commands::{AdminCommand, CommandKind};
 use super::polling::{PollResult, ViewPoll};
@@ -58,6 +59,7 @@ enum OperationStage {
     Locking {
         is_announced: bool,
     },
+    AwaitingBarrier(WriteBarrier, RequestHandle),
     Polling(ViewPoll),
     Requested(usize, RequestHandle),
     Removing(PendingRemoval),
@@ -93,7 +95,7 @@ impl MultiLogCluster {
         });
         let stage = match lock {
             Some(_) => OperationStage::Locking { is_announced: true },
-            None => OperationStage::Polling(self.begin_poll(host)?),
+            None => self.begin_assessment(host, &operation)?,
         };
         self.operations.insert(
             actor,
@@ -121,7 +123,21 @@ impl MultiLogCluster {
                     let is_announced = !self.plan.uses(ControlFeature::SelfJoin) || self.random.chance(300);
                     Some(OperationStage::Locking { is_announced })
                 }
-                OperationStage::Locking { .. } => Some(self.try_lock(host, lock.as_mut().expect("it is locking"))?),
+                OperationStage::Locking { .. } => {
+                    Some(match self.try_lock(host, lock.as_mut().expect("it is locking")) {
+                        LockDecision::Proceed => self.begin_assessment(host, &operation)?,
+                        decision => OperationStage::Locking {
+                            is_announced: decision == LockDecision::Wait,
+                        },
+                    })
+                }
+                OperationStage::AwaitingBarrier(barrier, request) => {
+                    match self.logs[DEFAULT_LOG].take_response(request) {
+                        Some(response) if barrier == WriteBarrier::Required && !response.is_success() => None,
+                        Some(_) => Some(OperationStage::Polling(self.begin_poll(host)?)),
+                        None => Some(stage),
+                    }
+                }
                 OperationStage::Polling(poll) => match self.continue_poll(poll)? {
                     PollResult::Pending(poll) => Some(OperationStage::Polling(poll)),
                     PollResult::Complete(view) if lock.as_ref().is_none_or(|lock| self.confirms(host, lock)) => {
@@ -178,8 +194,30 @@ impl MultiLogCluster {
         })
     }
 
-    /// Returns the next stage of an announced operation, given the announcements of the nodes that `host` reaches.
-    fn try_lock(&mut self, host: NodeIndex, lock: &mut OperationLock) -> Result<OperationStage, Violation> {
+    /// M21: proposes the write barrier of an operation, or begins its poll if it has none.
+    fn begin_assessment(&mut self, host: NodeIndex, operation: &Operation) -> Result<OperationStage, Violation> {
+        let own = self.logs[DEFAULT_LOG].view(host);
+        let has_leader = own.is_some_and(|own| own.status.leader.is_some());
+        let barrier = match operation {
+            Operation::Admin { command, .. } => {
+                let commits_in_default = command.log == DEFAULT_LOG || matches!(command.kind, CommandKind::Place(_));
+                WriteBarrier::for_change(commits_in_default, has_leader)
+            }
+            Operation::Promote(_) => WriteBarrier::for_change(true, has_leader),
+            Operation::Join(_) | Operation::RequestPermit(_) | Operation::ReturnPermit(_) => WriteBarrier::Skipped,
+        };
+        if barrier == WriteBarrier::Skipped {
+            return Ok(OperationStage::Polling(self.begin_poll(host)?));
+        }
+        let no_op = LogRequest::Propose(Command::Txn(Txn::default()).encode());
+        Ok(OperationStage::AwaitingBarrier(
+            barrier,
+            self.submit(DEFAULT_LOG, host, no_op)?,
+        ))
+    }
+
+    /// Acquires the lock of an announced operation, if the announcements of the nodes that `host` reaches allow that.
+    fn try_lock(&mut self, host: NodeIndex, lock: &mut OperationLock) -> LockDecision {
         let is_isolated = self.plan.driver.fails_lock_calls && !self.is_recovering && self.random.chance(800);
         let reaches = |peer| peer == host || (!is_isolated && self.logs[DEFAULT_LOG].reaches(host, peer));
         let reached = self.operations.values().filter(|other| reaches(other.host));
@@ -187,8 +225,7 @@ impl MultiLogCluster {
             .announcement
             .decide(&Vec::from_iter(reached.filter_map(RunningOperation::announcement)));
         if decision != LockDecision::Proceed {
-            let is_announced = decision == LockDecision::Wait;
-            return Ok(OperationStage::Locking { is_announced });
+            return decision;
         }
         lock.survey = self.survey_locks(host);
         lock.survey.retain(|node, _| reaches(NodeIndex::of(*node)));
@@ -196,7 +233,7 @@ impl MultiLogCluster {
             .process
             .locks
             .record(lock.announcement.clone());
-        Ok(OperationStage::Polling(self.begin_poll(host)?))
+        decision
     }
 
     fn confirms(&self, host: NodeIndex, lock: &OperationLock) -> bool {
@@ -238,10 +275,21 @@ impl MultiLogCluster {
             }
             self.record_view_reliance(view);
         }
-        Ok(Some(OperationStage::Requested(
-            log,
-            self.submit(log, replica, request)?,
-        )))
+        let request = self.submit(log, replica, request)?;
+        if self.is_abandoned(operation, replica) {
+            self.track_placements(operation, false);
+            self.finish_operation(actor, operation, &LogResponse::Disconnected);
+            return Ok(None);
+        }
+        Ok(Some(OperationStage::Requested(log, request)))
+    }
+
+    /// Returns whether an operation ends directly after its request to `replica`.
+    fn is_abandoned(&self, operation: &Operation, replica: NodeIndex) -> bool {
+        let leader = self.logs[DEFAULT_LOG].view(replica).and_then(|own| own.status.leader);
+        self.plan.driver.abandons_placements
+            && matches!(operation, Operation::Admin { command, .. } if matches!(command.kind, CommandKind::Place(_)))
+            && leader.is_some_and(|ballot| ballot.leader == replica.node())
     }
 
     /// Records on which nodes a change counts. Of a log without a leader, a node knows only which machines run.
