@@ -72,9 +72,9 @@ impl AccessCheck {
 }
 
 impl Archiver {
-    /// Starts a check of this follower's access if one is due. A node outside the placement makes no request.
+    /// Starts a check of this follower's access if one is due. A node that cannot lead makes no request.
     pub(super) fn check_access(&self) {
-        if self.source.is_outside_placement() {
+        if !self.source.may_lead() {
             return;
         }
         let window = self.current_position().and_then(|position| position.window);

@@ -97,11 +97,11 @@ impl LogSource {
         self.progress.placement().is_some() && !self.is_member_inside(self.replica.status().node)
     }
 
-    /// Returns whether this node may lead the log, as far as its role is known.
+    /// Returns whether this node may lead the log, as far as its role and the placement are known.
     pub(super) fn may_lead(&self) -> bool {
         let status = self.replica.status();
         let own = status.newest_members().iter().find(|member| member.node == status.node);
-        own.is_none_or(|member| member.role.leads())
+        own.is_none_or(|member| member.role.leads()) && !self.is_outside_placement()
     }
 
     /// Returns whether `node` is a member of the log, in a region that the adopted placement allows.

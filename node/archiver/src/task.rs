@@ -416,8 +416,7 @@ impl Archiver {
         });
         progress.drop_samples_up_to(archived.min(backfilled));
         let window = position.and_then(Position::restorable_window);
-        let could_take_over =
-            self.role != ArchiverRole::Leader && self.source.may_lead() && !self.source.is_outside_placement();
+        let could_take_over = self.role != ArchiverRole::Leader && self.source.may_lead();
         let status = BackupStatus {
             url: self.destination.url.clone(),
             endpoint: settings.endpoint.clone(),
