@@ -50,7 +50,7 @@ removedNodes: null
 # nodes. Only those regions need this value.
 addedRegions: []
 
-# Needs a tag or a digest: registry.example.com/synod:0.7.0
+# Needs a tag or a digest: registry.example.com/synod:0.8.0
 image: ""
 # Names of Secrets.
 imagePullSecrets: []

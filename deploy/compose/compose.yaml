@@ -1,7 +1,7 @@
 # A test cluster on one machine: five nodes in three regions, with majority quorums. Only `synod demo` simulates latency.
 # From the repository's root:
 #
-#     podman build -f deploy/container/Containerfile -t synod:0.7.0 .
+#     podman build -f deploy/container/Containerfile -t synod:0.8.0 .
 #     trial="docker compose -f deploy/compose/compose.yaml"
 #     $trial run --rm certs ca --dir /var/lib/synod --cluster trial
 #     for n in 1:us-east-1 2:us-east-1 3:eu-west-1 4:eu-west-1 5:ap-northeast-1; do
@@ -16,7 +16,7 @@
 name: synod-trial
 
 x-node: &node
-  image: synod:0.7.0
+  image: synod:0.8.0
   restart: unless-stopped
   stop_grace_period: 25s
   user: "65532:65532"
@@ -28,7 +28,7 @@ x-node: &node
 
 services:
   certs:
-    image: synod:0.7.0
+    image: synod:0.8.0
     profiles: [certs]
     user: "65532:65532"
     entrypoint: [/usr/bin/synod, certs]

@@ -119,7 +119,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: "registry.example.com/synod-operator:0.7.0"
+          image: "registry.example.com/synod-operator:0.8.0"
           args:
             - --token-file=/etc/synod/operators/token
             - --user-file=/etc/synod/user/user

@@ -1,7 +1,7 @@
 # Install this chart into the nodes' namespace. docs/operating/operator.md is the manual.
 
 # Needs a tag or a digest.
-image: registry.example.com/synod-operator:0.7.0
+image: registry.example.com/synod-operator:0.8.0
 # Names of Secrets.
 imagePullSecrets: []
 # The Secret whose key `token` has the operator's token. Restarts and evictions need the role maintainer; changes of members,

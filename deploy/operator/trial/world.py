@@ -20,8 +20,8 @@ MANUAL = "docs/operating/operator.md"
 REFERENCE = "docs/reference/behaviour/operator.md"
 REGIONS = ["us-east-1", "eu-west-1", "ap-northeast-1"]
 # The image of the manual's installation and of the adopted manifests, and that of the upgrade.
-OLD, NEW = (f"registry.example.com/synod:{tag}" for tag in ("0.7.0", "0.7.1"))
-OPERATOR = "registry.example.com/synod-operator:0.7.0"
+OLD, NEW = (f"registry.example.com/synod:{tag}" for tag in ("0.8.0", "0.8.1"))
+OPERATOR = "registry.example.com/synod-operator:0.8.0"
 OPERATOR_UPGRADE = "-n synod upgrade --install synod-operator deploy/operator/chart -f operator.yaml"
 VALUES = f"""
 image: {OLD}

@@ -23,7 +23,7 @@ from rig.repository import manual
 
 PAGE = "docs/operating/kubernetes.md"
 NODES_PER_REGION = 3
-NEW_IMAGE, WRONG_IMAGE = "registry.example.com/synod:0.7.1", "registry.example.com/synod:0.71"
+NEW_IMAGE, WRONG_IMAGE = "registry.example.com/synod:0.8.1", "registry.example.com/synod:0.81"
 BUCKET_KEYS = [(f'"${name}"', value) for name, value in CREDENTIALS.items()]
 # Longer than a pod waits for its permit in a cluster that is being deleted.
 PERMIT_WAIT_SECONDS = 70
@@ -84,7 +84,7 @@ def add_backups(regions: Regions) -> None:
 
 def upgrade(regions: Regions) -> None:
     regions.shell(f"./dev image --push {NEW_IMAGE}")
-    follow_everywhere(regions, "0.7.0|/synod:0.7.1")
+    follow_everywhere(regions, "0.8.0|/synod:0.8.1")
     assert regions.images() == {NEW_IMAGE}
 
 
@@ -119,7 +119,7 @@ def try_wrong_image_without_hook(regions: Regions) -> None:
 
 
 def roll_back(regions: Regions) -> None:
-    follow_everywhere(regions, "0.7.1|/synod:0.7.0")
+    follow_everywhere(regions, "0.8.1|/synod:0.8.0")
     assert regions.images() == {IMAGE}
 
 

@@ -12,7 +12,7 @@ from regions import ADDED_REGION, Regions
 PAGE = "docs/operating/operator.md"
 # The operator restarts one pod at a time, so fewer pods save minutes.
 NODES_PER_REGION = 2
-UPGRADE = "s|/synod:0.7.0|/synod:0.7.1|"
+UPGRADE = "s|/synod:0.8.0|/synod:0.8.1|"
 
 
 def install_operator(regions: Regions) -> None:

@@ -26,7 +26,7 @@ from rig.repository import manual
 CLUSTER = Path(__file__).resolve().with_name("cluster")
 NODES = "--selector app.kubernetes.io/name=synod"
 CHART_MANUAL = "deploy/chart/README.md"
-IMAGE = "registry.example.com/synod:0.7.0"
+IMAGE = "registry.example.com/synod:0.8.0"
 UPGRADE = "helm -n synod upgrade --install synod deploy/chart -f values.yaml"
 ROLLOUT = "kubectl -n synod rollout status statefulset synod"
 SYNOD = "kubectl -n synod exec synod-0 -- synod"

@@ -242,7 +242,7 @@ spec:
               app.kubernetes.io/name: synod
       containers:
         - name: synod
-          image: "registry.example.com/synod:0.7.0"
+          image: "registry.example.com/synod:0.8.0"
           imagePullPolicy: IfNotPresent
           args:
             - start

@@ -363,7 +363,7 @@ spec:
               app.kubernetes.io/name: synod
       containers:
         - name: synod
-          image: "registry.example.com/synod:0.7.0"
+          image: "registry.example.com/synod:0.8.0"
           imagePullPolicy: IfNotPresent
           args:
             - start
@@ -557,7 +557,7 @@ spec:
               type: RuntimeDefault
           initContainers:
             - name: save
-              image: "registry.example.com/synod:0.7.0"
+              image: "registry.example.com/synod:0.8.0"
               imagePullPolicy: IfNotPresent
               resources:
                 requests:
@@ -588,7 +588,7 @@ spec:
                 - {name: operators, mountPath: /etc/synod/operators, readOnly: true}
           containers:
             - name: verify
-              image: "registry.example.com/synod:0.7.0"
+              image: "registry.example.com/synod:0.8.0"
               imagePullPolicy: IfNotPresent
               resources:
                 requests:

@@ -296,7 +296,7 @@ spec:
               app.kubernetes.io/name: synod
       containers:
         - name: synod
-          image: "registry.example.com/synod:0.7.0"
+          image: "registry.example.com/synod:0.8.0"
           imagePullPolicy: IfNotPresent
           args:
             - start
@@ -474,7 +474,7 @@ spec:
             - --host=*.synod-peers.synod.svc
             - --host=localhost
             - --host=127.0.0.1
-          image: "registry.example.com/synod:0.7.0"
+          image: "registry.example.com/synod:0.8.0"
           imagePullPolicy: IfNotPresent
           resources:
             requests:
