@@ -16,7 +16,7 @@ const TRACES_ENDPOINT: &str = "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT";
 const ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 
 /// Reads an environment variable.
-type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
+pub(crate) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Returns the value of an environment variable. An empty one counts as unset.
 pub(crate) fn variable(name: &str) -> Option<String> {
@@ -43,7 +43,8 @@ impl Collector {
     pub(crate) fn find(setting: Option<&str>, lookup: Lookup<'_>) -> Result<Option<Collector>, TracerError> {
         let is_true = |value: Option<String>| value.is_some_and(|value| value.eq_ignore_ascii_case("true"));
         let exporters = lookup("OTEL_TRACES_EXPORTER");
-        let wants_otlp = exporters.is_none_or(|names| names.split(',').any(|name| name.trim() == "otlp"));
+        let wants_otlp =
+            exporters.is_none_or(|names| names.split(',').any(|name| name.trim().eq_ignore_ascii_case("otlp")));
         let from_variable = |name: &'static str| Some((name, lookup(name)?));
         let endpoint = (setting.map(|url| ("trace.otlp_endpoint", url.to_owned())))
             .or_else(|| from_variable(TRACES_ENDPOINT))

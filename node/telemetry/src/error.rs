@@ -1,6 +1,7 @@
 //! The reasons why the export cannot start.
 
 use std::io;
+use std::ops::RangeInclusive;
 
 use formats::pem::PemError;
 use opentelemetry_otlp::ExporterBuildError;
@@ -14,6 +15,24 @@ pub enum TracerError {
     /// The protocol is not supported.
     #[error("OTEL_EXPORTER_OTLP_PROTOCOL is {0:?}: use grpc or http/protobuf")]
     Protocol(String),
+    /// The sampler is not supported.
+    #[error(
+        "OTEL_TRACES_SAMPLER is {0:?}: use always_on, always_off or traceidratio, with or without the prefix parentbased_"
+    )]
+    Sampler(String),
+    /// The sampler's argument is not a ratio.
+    #[error("OTEL_TRACES_SAMPLER_ARG is {0:?}: use a number from 0 to 1")]
+    Ratio(String),
+    /// A variable is not a number in its range.
+    #[error("{name} is {given:?}: use a number from {} to {}", range.start(), range.end())]
+    Number {
+        /// The variable.
+        name: &'static str,
+        /// Its value.
+        given: String,
+        /// The valid values.
+        range: RangeInclusive<u32>,
+    },
     /// The file in the variable with this suffix cannot be read.
     #[error("cannot read the file in OTEL_EXPORTER_OTLP_{0}: {1}")]
     File(&'static str, io::Error),

@@ -8,19 +8,18 @@ use hyper_rustls::HttpsConnectorBuilder;
 use opentelemetry_otlp::{self as otlp, Protocol, WithExportConfig, WithHttpConfig, WithTonicConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
-use opentelemetry_sdk::trace::{BatchConfigBuilder, BatchSpanProcessor, SpanData, SpanExporter, SpanProcessor};
+use opentelemetry_sdk::trace::{BatchSpanProcessor, SpanData, SpanExporter, SpanProcessor};
 use tokio::runtime::{Builder, Runtime};
 use tonic::transport::Endpoint;
 use tracing::{info, warn};
 
 use crate::collector::{Collector, variable};
 use crate::error::TracerError;
-
-/// The default of `OTEL_BSP_SCHEDULE_DELAY`. It is short, because a stopping node does not send its last spans.
-const BATCH_DELAY: Duration = Duration::from_secs(1);
+use crate::variables;
 
 /// Starts the export. The processor's queue is bounded, and drops the spans that do not fit.
 pub(crate) fn start(collector: &Collector, resource: &Resource) -> Result<BatchSpanProcessor, TracerError> {
+    let batches = variables::batch_config(&variable)?;
     let runtime = Builder::new_multi_thread()
         .worker_threads(1)
         .max_blocking_threads(1)
@@ -40,12 +39,7 @@ pub(crate) fn start(collector: &Collector, resource: &Resource) -> Result<BatchS
         is_failing: AtomicBool::new(false),
     };
 
-    let mut batches = BatchConfigBuilder::default();
-    if variable("OTEL_BSP_SCHEDULE_DELAY").is_none() {
-        batches = batches.with_scheduled_delay(BATCH_DELAY);
-    }
-    let processor = BatchSpanProcessor::builder(exporter).with_batch_config(batches.build());
-    let mut processor = processor.build();
+    let mut processor = BatchSpanProcessor::builder(exporter).with_batch_config(batches).build();
     processor.set_resource(resource);
     Ok(processor)
 }

@@ -24,6 +24,7 @@ mod error;
 mod export;
 mod request_span;
 mod tracer;
+mod variables;
 mod write_spans;
 
 pub use error::TracerError;

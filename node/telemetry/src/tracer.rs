@@ -12,7 +12,7 @@ use opentelemetry::{Context, InstrumentationScope, KeyValue};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
 use opentelemetry_sdk::trace::{
-    BatchSpanProcessor, Config, IdGenerator, RandomIdGenerator, SamplingDecision, ShouldSample, SpanData, SpanEvents,
+    BatchSpanProcessor, IdGenerator, RandomIdGenerator, Sampler, SamplingDecision, ShouldSample, SpanData, SpanEvents,
     SpanLinks, SpanProcessor,
 };
 use parking_lot::Mutex;
@@ -24,6 +24,7 @@ use crate::collector::{Collector, variable};
 use crate::error::TracerError;
 use crate::export;
 use crate::request_span::RequestSpan;
+use crate::variables;
 use crate::write_spans::{self, SpanTree};
 
 /// Clients choose which calls are sampled, so a node traces at most this many in a second.
@@ -38,7 +39,7 @@ pub struct Tracer(Arc<Shared>);
 struct Shared {
     processor: BatchSpanProcessor,
     /// The sampler that `OTEL_TRACES_SAMPLER` names. Without one, only the client decides, as in etcd.
-    sampler: Option<Box<dyn ShouldSample>>,
+    sampler: Option<Sampler>,
     budget: Mutex<Budget>,
     scope: InstrumentationScope,
 }
@@ -50,8 +51,8 @@ impl Tracer {
             return Ok(None);
         };
         let tracer = Tracer(Arc::new(Shared {
+            sampler: variables::sampler(&variable)?,
             processor: export::start(&collector, &describe_node(settings))?,
-            sampler: variable("OTEL_TRACES_SAMPLER").map(|_| Config::default().sampler),
             budget: Mutex::new(Budget::new(Instant::now())),
             scope: InstrumentationScope::builder(SERVICE).with_version(VERSION).build(),
         }));
