@@ -114,6 +114,8 @@ pub enum Event {
         slot: Slot,
         /// When it was proposed.
         proposed: Time,
+        /// The size of its value.
+        bytes: usize,
         /// The member whose vote completed the quorum.
         last: NodeId,
         /// The members that had voted by then, as indexes in the slot's configuration.

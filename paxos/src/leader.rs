@@ -274,6 +274,7 @@ impl LeaderState {
         cx.event(Event::ChosenAt {
             slot,
             proposed,
+            bytes: proposal.bytes,
             last: from.node,
             voters,
         });

@@ -10,7 +10,7 @@ use super::evidence::Evidence;
 /// The rate at which a healthy link, disk or applier handles batches at least.
 const BYTES_PER_MICROSECOND: u64 = 20;
 /// A batch of this size needs several round trips on a link that has been idle.
-const LARGE_BATCH_BYTES: u64 = 64 << 10;
+pub const LARGE_BATCH_BYTES: u64 = 64 << 10;
 
 /// The number of tasks that run in turn for one step of a write at one node.
 const TASKS_PER_STEP: u64 = 3;

@@ -1,10 +1,14 @@
 //! The recent past of a log's writes: the nearest leader, and the share of slow writes. Times are in microseconds.
 
+use std::collections::BTreeMap;
+
 use quorum::NodeId;
 
 use super::expectation::slow_limit;
 
-/// For how long a nearer leader is remembered.
+/// A nearer leader is remembered for as long as it has served this node's writes, within these limits. The lower one is
+/// too short for a cause to persist.
+const MIN_LEADER_MEMORY: u64 = 25_000_000;
 const LEADER_MEMORY: u64 = 900_000_000;
 /// A leader is remembered only if it has served this node's writes for this long.
 const MIN_LEADER_TERM: u64 = 3_000_000;
@@ -17,8 +21,12 @@ const FREQUENT_SHARE: f64 = 0.15;
 /// The recent past of one log's writes at one node.
 #[derive(Clone, Debug, Default)]
 pub struct LatencyBaseline {
-    /// The leader of the latest writes, and the time of its first ones.
-    current: Option<(NodeId, u64)>,
+    /// The leader, and the time of its first writes.
+    current: Option<(NodeId, Option<u64>)>,
+    /// When it was first seen.
+    elected_at: u64,
+    /// The nodes that have led within [`LEADER_MEMORY`], without the present term.
+    tenures: BTreeMap<NodeId, Tenure>,
     best: Option<LeaderLatency>,
     /// The decaying sums of the durations of all writes and of the slow ones.
     total: f64,
@@ -30,20 +38,47 @@ pub struct LatencyBaseline {
 struct LeaderLatency {
     leader: NodeId,
     latency: u64,
-    used_at: u64,
+    remembered_until: u64,
+}
+
+#[derive(Copy, Clone, Debug, Default)]
+struct Tenure {
+    /// The sum of the node's terms.
+    duration: u64,
+    ended_at: u64,
 }
 
 impl LatencyBaseline {
+    /// Records who leads, even in an idle log. A leader that returns after a shorter absence than its earlier terms is
+    /// the usual one, however near its substitute was.
+    pub fn record_term(&mut self, now: u64, leader: NodeId) {
+        if let Some((previous, _)) = self.current.take_if(|(current, _)| *current != leader) {
+            self.tenures.retain(|_, tenure| now < tenure.ended_at + LEADER_MEMORY);
+            let tenure = self.tenures.entry(previous).or_default();
+            tenure.duration += now.saturating_sub(self.elected_at);
+            tenure.ended_at = now;
+
+            let duration = |node| self.tenures.get(&node).map_or(0, |tenure| tenure.duration);
+            self.best.take_if(|best| duration(best.leader) < duration(leader));
+        }
+        if self.current.is_none() {
+            (self.current, self.elected_at) = (Some((leader, None)), now);
+        }
+    }
+
     /// Records that `leader` has just served writes, with an expected `latency`.
     pub fn record_leader(&mut self, now: u64, leader: NodeId, latency: u64) {
-        self.current.take_if(|(current, _)| *current != leader);
-        let (_, since) = *self.current.get_or_insert((leader, now));
+        self.record_term(now, leader);
+        let since = self
+            .current
+            .as_mut()
+            .map_or(now, |(_, since)| *since.get_or_insert(now));
         let is_best = self.earlier_latency(now, leader).is_none_or(|best| latency <= best);
         if is_best && now >= since + MIN_LEADER_TERM {
             self.best = Some(LeaderLatency {
                 leader,
                 latency,
-                used_at: now,
+                remembered_until: now + (now - since).clamp(MIN_LEADER_MEMORY, LEADER_MEMORY),
             });
         }
     }
@@ -52,7 +87,7 @@ impl LatencyBaseline {
     #[must_use]
     pub fn earlier_latency(&self, now: u64, leader: NodeId) -> Option<u64> {
         let best = self.best?;
-        (best.leader != leader && now < best.used_at + LEADER_MEMORY).then_some(best.latency)
+        (best.leader != leader && now < best.remembered_until).then_some(best.latency)
     }
 
     /// Returns the duration above which a write is slow, if `latency` is expected under `leader`. An earlier leader

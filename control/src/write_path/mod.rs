@@ -36,6 +36,7 @@ mod round_trips;
 mod tests;
 mod vote_path;
 
+pub use attribution::LARGE_BATCH_BYTES;
 pub use baseline::LatencyBaseline;
 pub use cause::Cause;
 pub use critical_path::explain;

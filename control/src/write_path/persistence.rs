@@ -3,7 +3,7 @@
 //! A healthy cluster has slow writes too, but they are rare or have changing causes. A busy one has many, but for
 //! reasons that its load explains.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::cause::Cause;
 use super::expectation::MIN_EXCESS;
@@ -19,9 +19,17 @@ const MIN_COUNT: usize = 5;
 /// The causes of one node's recent slow writes.
 #[derive(Clone, Debug, Default)]
 pub struct CauseHistory {
-    /// The time of each slow write within [`MIN_DURATION`], and its cause if that could persist.
-    recent: VecDeque<(u64, Option<Cause>)>,
+    /// The slow writes within [`MIN_DURATION`].
+    recent: VecDeque<SlowWrite>,
     streaks: BTreeMap<Cause, Streak>,
+}
+
+#[derive(Clone, Debug)]
+struct SlowWrite {
+    at: u64,
+    keyspace: String,
+    /// `None` unless the cause could persist.
+    cause: Option<Cause>,
 }
 
 /// The writes that have named a cause without a gap.
@@ -36,7 +44,11 @@ impl CauseHistory {
     /// Records a slow write. `is_often_slow` tells whether slow writes are more than outliers in its keyspace.
     pub fn record(&mut self, now: u64, write: &ExplainedWrite, is_often_slow: bool) {
         self.streaks.retain(|_, streak| now <= streak.last + MAX_GAP);
-        while self.recent.pop_front_if(|(at, _)| *at + MIN_DURATION < now).is_some() {}
+        while self
+            .recent
+            .pop_front_if(|write| write.at + MIN_DURATION < now)
+            .is_some()
+        {}
         if !is_often_slow {
             return;
         }
@@ -44,7 +56,11 @@ impl CauseHistory {
         let explanation = &write.explanation;
         let cause = explanation.cause.clone();
         let cause = cause.filter(|cause| is_fault(cause) && explanation.cause_us >= MIN_EXCESS);
-        self.recent.push_back((now, cause.clone()));
+        self.recent.push_back(SlowWrite {
+            at: now,
+            keyspace: write.keyspace.clone(),
+            cause: cause.clone(),
+        });
         let Some(cause) = cause else { return };
 
         let first = self.streaks.get(&cause).map_or(now, |streak| streak.first);
@@ -59,17 +75,17 @@ impl CauseHistory {
         self.streaks.insert(cause, Streak { first, last, report });
     }
 
-    /// Returns the causes that have been named for some time, and for at least half of the recent slow writes.
+    /// Returns the causes that have been named for some time, and for at least half of the recent slow writes in the
+    /// keyspaces that name them. So a throttled keyspace hides no fault that slows down another one.
     #[must_use]
     pub fn persistent(&self, now: u64) -> Vec<PersistentCause> {
         let persists = |(cause, streak): &(&Cause, &Streak)| {
-            let count = self
-                .recent
-                .iter()
-                .filter(|(_, named)| named.as_ref() == Some(cause))
-                .count();
+            let naming = self.recent.iter().filter(|write| write.cause.as_ref() == Some(cause));
+            let count = naming.clone().count();
+            let keyspaces = BTreeSet::from_iter(naming.map(|write| &write.keyspace));
+            let all = self.recent.iter().filter(|write| keyspaces.contains(&write.keyspace));
             let has_lasted = streak.first + MIN_DURATION <= streak.last && now <= streak.last + MAX_GAP;
-            has_lasted && count >= MIN_COUNT && 2 * count >= self.recent.len()
+            has_lasted && count >= MIN_COUNT && 2 * count >= all.count()
         };
         let streaks = self.streaks.iter().filter(persists);
         streaks.map(|(_, streak)| streak.report.clone()).collect()

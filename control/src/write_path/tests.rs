@@ -236,6 +236,24 @@ fn a_leader_is_distant_only_after_a_nearer_one() {
 }
 
 #[test]
+fn a_near_substitute_does_not_make_the_usual_leader_distant_for_long() {
+    let second = 1000 * MS;
+    // The leader n1 is far. It is seen for `before` seconds, and then n2 leads for `absence` seconds.
+    let is_distant = |before: u64, absence: u64, later: u64| {
+        let mut baseline = LatencyBaseline::default();
+        (0..before).for_each(|now| baseline.record_term(now * second, NodeId(1)));
+        (before..before + absence).for_each(|now| baseline.record_leader(now * second, NodeId(2), MS));
+        baseline.record_term((before + absence) * second, NodeId(1));
+        let now = (before + absence + later) * second;
+        baseline.earlier_latency(now, NodeId(1)).is_some()
+    };
+    assert!(!is_distant(3600, 300, 0));
+    assert!(!is_distant(0, 6, 30), "this node has restarted meanwhile");
+    assert!(is_distant(60, 3600, 800));
+    assert!(!is_distant(60, 3600, 900));
+}
+
+#[test]
 fn a_longer_round_trip_becomes_usual_only_after_an_hour() {
     let (mut round_trips, minute) = (UsualRoundTrips::default(), 60_000 * MS);
     let usual = [(0, 40), (1, 200), (59, 200), (61, 200)].map(|(now, measured)| {
@@ -245,17 +263,21 @@ fn a_longer_round_trip_becomes_usual_only_after_an_hour() {
     assert_eq!(usual, [20, 20, 20, 100].map(Some));
 }
 
-#[test]
-fn only_a_frequent_and_steady_fault_persists() {
-    let mut model = Model::new("a b c", 1);
-    model.syncs.insert(2, 300 * MS);
-    let mut write = ExplainedWrite {
+fn slow_write(model: &Model) -> ExplainedWrite {
+    ExplainedWrite {
         started_unix_us: 0,
         keyspace: "default".into(),
         method: "Put".into(),
         request_bytes: 1,
         explanation: model.explain(),
-    };
+    }
+}
+
+#[test]
+fn only_a_frequent_and_steady_fault_persists() {
+    let mut model = Model::new("a b c", 1);
+    model.syncs.insert(2, 300 * MS);
+    let mut write = slow_write(&model);
     let mut persistent = |causes: &[Cause], seconds: u64, is_often_slow, later: u64| {
         let mut history = CauseHistory::default();
         for (second, cause) in (0..=seconds).zip(causes.iter().cycle()) {
@@ -276,6 +298,25 @@ fn only_a_frequent_and_steady_fault_persists() {
     assert_eq!(persistent(&[disk("n2")], 600, false, 0), []);
     assert_eq!(persistent(&[disk("n1"), disk("n2"), paused("n3")], 600, true, 0), []);
     assert_eq!(persistent(&[Cause::Queueing { node: "n1".into() }], 600, true, 0), []);
+}
+
+#[test]
+fn a_throttled_keyspace_hides_no_fault() {
+    let mut model = Model::new("a b c", 1);
+    model.syncs.insert(2, 300 * MS);
+    let write = slow_write(&model);
+    let mut throttled = ExplainedWrite {
+        keyspace: "tenant".into(),
+        ..write.clone()
+    };
+    throttled.explanation.cause = Some(Cause::Queueing { node: "n1".into() });
+    let mut history = CauseHistory::default();
+    for second in 0..=30 {
+        for write in [&write, &throttled, &throttled] {
+            history.record(second * 1000 * MS, write, true);
+        }
+    }
+    assert_eq!(history.persistent(30_000 * MS)[0].cause, disk("n2"));
 }
 
 #[test]

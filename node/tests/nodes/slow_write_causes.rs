@@ -5,10 +5,12 @@ use std::time::{Duration, Instant};
 use control::write_path::{Cause, Explanation};
 use quorum::NodeId;
 use relay::Relay;
+use serde_json::{Value, json};
 use status::slow_writes::{PATH, SlowWritesReport};
 use tokio::time::sleep;
 
-use crate::support::admin::move_leader;
+use crate::support::admin::{move_leader, run_ok, words};
+use crate::support::peer_calls::call_as_peer;
 use crate::support::{Cluster, Signal, TIMEOUT, put};
 
 /// The round trip between n1 and n2, and that to n3. A fault of n2 makes a write wait for n3.
@@ -137,4 +139,30 @@ async fn a_paused_process_and_a_distant_leader_are_named() {
     let node = "n3".to_owned();
     let explanation = regions.await_cause(2, Cause::DistantLeader { node }, async || {}).await;
     assert!(u128::from(explanation.expected_us) < FAR.as_micros(), "{explanation:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_members_of_a_keyspace_get_its_timings() {
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], "");
+    cluster.bootstrap().await;
+    run_ok(
+        &cluster,
+        &words("keyspace create placed --home region-1 --regions region-1 --accept-risk one-disk"),
+    )
+    .await;
+    for (keyspace, expected) in [("default", "write_timings"), ("placed", "shares no such log")] {
+        let read_id = async || {
+            let status = cluster.members[0]
+                .get(&format!("/keyspaces/{keyspace}/v1/status"))
+                .await?;
+            serde_json::from_str::<Value>(&status).ok()?.get("cluster_id").cloned()
+        };
+        let log = cluster.until("node 1 serves the keyspace", read_id).await;
+        let response = call_as_peer(
+            &cluster,
+            &json!({ "write_timings": { "log": log, "writes": [[1, 1]] } }),
+        )
+        .await;
+        assert!(response.contains(expected), "{keyspace}: {response}");
+    }
 }

@@ -127,6 +127,7 @@ impl ConsensusMetrics {
             Event::ChosenAt {
                 slot,
                 proposed,
+                bytes,
                 last,
                 voters,
             } => {
@@ -139,7 +140,7 @@ impl ConsensusMetrics {
                     voters: *voters,
                 });
                 self.phase2.observe(seconds);
-                self.late_voters.record(took, *voters, *last);
+                self.late_voters.record(took, *bytes, *voters, *last);
                 self.quorum_wait
                     .with_label_values(&["2", region(*last)])
                     .inc_by(seconds);

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use control::write_path::LARGE_BATCH_BYTES;
 use parking_lot::Mutex;
 use prometheus::{IntCounter, IntCounterVec, Registry};
 use quorum::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem as _};
@@ -73,8 +74,11 @@ impl LateVoters {
         self.state.lock().nearest = nearest.flatten();
     }
 
-    /// Records a commit whose quorum `voters` was completed by `last`.
-    pub(super) fn record(&self, took: Duration, voters: NodeSet, last: NodeId) {
+    /// Records a commit whose quorum `voters` was completed by `last`. A large batch is slow even with healthy voters.
+    pub(super) fn record(&self, took: Duration, bytes: usize, voters: NodeSet, last: NodeId) {
+        if bytes as u64 >= LARGE_BATCH_BYTES {
+            return;
+        }
         let state = self.state.lock();
         let Some(nearest) = state.nearest.filter(|nearest| took > nearest.limit) else {
             return;
@@ -148,7 +152,7 @@ mod tests {
         series.map(count).collect()
     }
 
-    /// Returns the voters that one commit is counted for. n1 leads, n2 is 10 ms away, and n3 100 ms.
+    /// Returns the voters that one commit is counted for. A second one is large, and must not count. n1 leads, n2 is 10 ms away, and n3 100 ms.
     fn late(is_n2_connected: bool, millis: u64, voters: [u8; 2], last: u64) -> Vec<String> {
         let peer = |node, round_trip_ms, connected| MemberStatus {
             node: NodeId(node),
@@ -168,6 +172,13 @@ mod tests {
         metrics.update(&status, &configuration);
         metrics.record(
             Duration::from_millis(millis),
+            100,
+            voters.into_iter().collect(),
+            NodeId(last),
+        );
+        metrics.record(
+            Duration::from_secs(1),
+            1 << 20,
             voters.into_iter().collect(),
             NodeId(last),
         );

@@ -28,6 +28,8 @@ pub(super) struct LogState {
     total: AtomicU64,
     slow: AtomicU64,
     pub(super) baseline: Mutex<LatencyBaseline>,
+    /// The driver's configuration. Verifying a custom quorum system again could take a second.
+    pub(super) configuration: Mutex<Option<Configuration>>,
 }
 
 impl LogState {
@@ -43,6 +45,7 @@ impl LogState {
             total: 0.into(),
             slow: 0.into(),
             baseline: Mutex::default(),
+            configuration: Mutex::default(),
         };
         log.set_warning_limit(0);
         log
@@ -96,6 +99,7 @@ impl LogState {
         let (mut baseline, now) = (self.baseline.lock(), micros(now));
         let [slow, total] = [&self.slow, &self.total].map(|sum| sum.swap(0, Ordering::Relaxed));
         baseline.record_durations(now, total, slow);
+        baseline.record_term(now, leader);
         let read_lease_wait = self.read_lease_wait();
         self.set_warning_limit(read_lease_wait);
 

@@ -70,7 +70,8 @@ pub(super) enum Step {
 pub(super) struct RequestMarks {
     pub(super) forwarded: Option<(NodeId, u64)>,
     pub(super) has_leader_changed: bool,
-    pub(super) slot: Option<u64>,
+    /// The command's slot, and when this node learned that it was chosen.
+    pub(super) chosen: Option<(u64, Time)>,
 }
 
 /// The latest marks. They are in the order of their times, except for the duration of one batch of a driver.
@@ -92,16 +93,20 @@ impl MarkRing {
         self.0.drain(..old);
     }
 
-    /// Finds this node's command `sequence`, which was under way from `begun` until `ended`.
+    /// Finds this node's command `sequence`, for which a client has waited from `begun` until `ended`. If the client
+    /// gave up, the command may have been chosen later.
     pub(super) fn find_request(&self, log: ClusterId, sequence: u64, begun: Time, ended: Time) -> RequestMarks {
         let mut found = RequestMarks::default();
-        for mark in self.0.iter().filter(|mark| mark.log == log && mark.at <= ended) {
+        for mark in self.0.iter().filter(|mark| mark.log == log) {
+            if mark.at > ended && found.chosen.is_some() {
+                break;
+            }
             match mark.step {
                 Step::ForwardSent { to, first, count } if covers(first, count, sequence) && mark.at >= begun => {
                     found.forwarded.get_or_insert((to, micros(mark.at)));
                 }
                 Step::OwnCommands { slot, first, count } if covers(first, count, sequence) && mark.at >= begun => {
-                    found.slot.get_or_insert(slot.0);
+                    found.chosen.get_or_insert((slot.0, mark.at));
                 }
                 Step::NewLeader if mark.at >= begun => found.has_leader_changed = true,
                 _ => {}
@@ -178,6 +183,20 @@ mod tests {
         assert_eq!(ring.0.capacity() * size_of::<Mark>(), 5 << 19);
         ring.expire(Time((3 * MAX_MARKS as u64 - 10) * 1000) + MAX_AGE);
         assert_eq!(ring.0.len(), 10);
+    }
+
+    #[test]
+    fn a_command_is_found_although_its_client_gave_up_before_it_was_chosen() {
+        let (slot, first, count) = (Slot(7), 5, 1);
+        let ring = ring([
+            (300, 1, Step::OwnCommands { slot, first, count }),
+            (400, 1, Step::NewLeader),
+        ]);
+        let found = ring.find_request(ClusterId(1), first, Time(0), Time(100_000));
+        assert_eq!(
+            (found.chosen, found.has_leader_changed),
+            (Some((7, Time(300_000))), false)
+        );
     }
 
     #[test]

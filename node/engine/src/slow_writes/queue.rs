@@ -1,5 +1,6 @@
 //! The writes that wait for an explanation. Only so many are admitted that explaining them costs little.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use quorum::NodeId;
 use crate::client_connection::ClientName;
 use crate::trace_parent::TraceParent;
 
-/// The shortest time between two slow writes that are explained. It spreads them over the duration of a fault.
+/// The shortest time between two waiting slow writes of a log. It spreads them over the duration of a fault.
 const SLOW_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of sampled writes that are explained in a second. Clients control these, so they have their own limit.
 const MAX_SAMPLED: u32 = 20;
@@ -49,8 +50,8 @@ pub(super) struct Purposes {
 #[derive(Default)]
 pub(super) struct WriteQueue {
     writes: Vec<FinishedWrite>,
-    logs: Vec<ClusterId>,
-    next_slow: Time,
+    /// The logs of the waiting writes, and when each may add a slow one.
+    logs: BTreeMap<ClusterId, Time>,
     period_end: Time,
     sampled: u32,
 }
@@ -63,20 +64,20 @@ impl WriteQueue {
         }
 
         // Sampled writes leave room for a slow one of another log.
-        let has_room = |logs| self.writes.len() < MAX_WRITES && (self.logs.len() < logs || self.logs.contains(&log));
-        let is_slow = wanted.is_slow && now >= self.next_slow && has_room(MAX_LOGS);
+        let has_room =
+            |logs| self.writes.len() < MAX_WRITES && (self.logs.len() < logs || self.logs.contains_key(&log));
+        let is_slow =
+            wanted.is_slow && self.logs.get(&log).is_none_or(|next_slow| now >= *next_slow) && has_room(MAX_LOGS);
         let is_sampled = wanted.is_sampled && (is_slow || self.sampled < MAX_SAMPLED && has_room(MAX_LOGS - 1));
         if !is_slow && !is_sampled {
             return None;
         }
 
+        let next_slow = self.logs.entry(log).or_default();
         if is_slow {
-            self.next_slow = now + SLOW_INTERVAL;
+            *next_slow = now + SLOW_INTERVAL;
         }
         self.sampled += u32::from(is_sampled);
-        if !self.logs.contains(&log) {
-            self.logs.push(log);
-        }
         Some(Purposes { is_slow, is_sampled })
     }
 
@@ -108,5 +109,16 @@ mod tests {
             );
         }
         assert_eq!((counts, queue.logs.len()), ((MAX_SAMPLED, 4), 2));
+    }
+
+    #[test]
+    fn the_slow_writes_of_one_log_do_not_displace_those_of_another() {
+        let (mut queue, is_slow, is_sampled) = (WriteQueue::default(), true, false);
+        let admitted =
+            [1, 1, 2, 3, 4].map(|log| queue.admit(Time(1), ClusterId(log), Purposes { is_slow, is_sampled }));
+        assert_eq!(
+            admitted.map(|purposes| purposes.is_some()),
+            [true, false, true, true, false]
+        );
     }
 }

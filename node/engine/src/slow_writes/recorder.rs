@@ -161,6 +161,7 @@ impl PathRecorder {
     /// Updates the duration above which a write is slow, unless the log is idle.
     pub(crate) fn refresh(&mut self, now: Time, configuration: &Configuration, leader: Option<NodeId>) {
         let LogWrites { node, log } = &self.writes;
+        *log.configuration.lock() = Some(configuration.clone());
         let is_active = log.has_new_writes();
         let Some(leader) = leader.filter(|_| is_active || leader != self.expected_for) else {
             return;

@@ -49,8 +49,7 @@ impl Round {
     /// Looks the writes up in this node's marks. Returns `None` if their log has stopped.
     fn new(node: &SlowWrites, log: ClusterId, finished: Vec<FinishedWrite>) -> Option<Round> {
         let writes = node.find_log(log)?;
-        let (me, status) = (writes.log.me, writes.log.requests.status());
-        let configuration = Configuration::new(status.newest()?.configuration.clone()).ok()?;
+        let (me, configuration) = (writes.log.me, writes.log.configuration.lock().clone()?);
         let locate = |write: FinishedWrite| {
             let marks = node
                 .0
@@ -65,8 +64,8 @@ impl Round {
                 forwarded: marks.forwarded,
                 leader: write.leader,
                 has_leader_changed: marks.has_leader_changed,
-                slot: marks.slot,
-                ended: micros(write.ended),
+                slot: marks.chosen.map(|(slot, _)| slot),
+                ended: micros(marks.chosen.map_or(write.ended, |(_, chosen)| chosen.max(write.ended))),
             };
             (write, request)
         };

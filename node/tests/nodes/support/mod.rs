@@ -3,6 +3,7 @@
 pub(crate) mod certificates;
 pub(crate) mod lease_holder;
 pub(crate) mod lists;
+pub(crate) mod peer_calls;
 pub(crate) mod progress;
 pub(crate) mod writer;
 

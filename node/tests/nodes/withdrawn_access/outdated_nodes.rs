@@ -2,8 +2,8 @@
 
 use quorum::NodeId;
 use ring::digest::{SHA256, digest};
-use serde_json::{Value, json};
-use transport::{Credentials, Identity, InboundFrames, PeerAddress, Transport, TransportSettings};
+use serde_json::json;
+use transport::Identity;
 
 use super::administrators::{Administrator, TokenWithdrawal};
 use super::users::{User, UserWithdrawal};
@@ -12,30 +12,8 @@ use crate::named_tokens::{FILE_TOKEN, await_code, create};
 use crate::support::admin::{run_ok, run_until, words};
 use crate::support::certificates::issue_for_seconds;
 use crate::support::observe::eventually;
+use crate::support::peer_calls::call_as_peer;
 use crate::support::{Cluster, Member};
-
-/// Sends the leader a call in place of node 2, and returns the response.
-async fn call_leader(cluster: &Cluster, request: &Value) -> String {
-    let [ca, certificate, key] =
-        ["ca.pem", "node-2.pem", "node-2.key"].map(|name| cluster.directory.path().join("certs").join(name));
-    let credentials = Credentials::load(&ca, &certificate, &key).expect("certificates");
-    let identity = Identity::new("test", NodeId(2), "region-2").expect("valid");
-    let settings = TransportSettings::new(([127, 0, 0, 1], 0).into(), identity, 1, 1, credentials, Vec::new());
-    let (frames, _receiver) = tokio::sync::mpsc::channel::<InboundFrames>(1);
-    let transport = Transport::bind(settings, frames, &prometheus::Registry::new())
-        .await
-        .expect("bound");
-    let leader = PeerAddress {
-        node: NodeId(1),
-        address: format!("127.0.0.1:{}", cluster.members[LEADER].peers),
-    };
-    let call = async || {
-        let request = request.to_string();
-        let response = transport.call(&leader, transport::CallPath::GivenAddress, request.as_bytes());
-        response.await.ok()
-    };
-    String::from_utf8(cluster.until("the leader responds", call).await).expect("JSON")
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_node_that_executes_a_forwarded_change_checks_its_token_again() {
@@ -57,7 +35,7 @@ async fn the_node_that_executes_a_forwarded_change_checks_its_token_again() {
                 if let Some(token) = token {
                     call["token"] = token.clone();
                 }
-                let response = call_leader(&cluster, &json!({ kind: call })).await;
+                let response = call_as_peer(&cluster, &json!({ kind: call })).await;
                 let expected = if is_accepted { success } else { "the token was revoked" };
                 assert!(response.contains(expected), "{call}: {response}");
             }
