@@ -1,7 +1,7 @@
 //! Predicts the configurations through which a keyspace's leader follows the cluster's members and the placement.
 
 use std::collections::BTreeSet;
-use std::slice;
+use std::{iter, slice};
 
 use quorum::{Configuration, Member, NodeId, Phase, Voters};
 use storage::machine::Keyspace;
@@ -28,10 +28,24 @@ pub(super) struct Transition<'a> {
 impl<'a> Transition<'a> {
     /// Predicts the changes for this catalogue entry and these members of the cluster.
     pub(super) fn predict(subject: &'a Subject<'a>, row: &Keyspace, cluster: &'a Configuration) -> Transition<'a> {
+        Transition::predict_after(Vec::new(), subject, row, cluster)
+    }
+
+    /// Predicts all changes if the leader completes this transition before it learns of `row` and `cluster`.
+    pub(super) fn followed_by(&self, row: &Keyspace, cluster: &'a Configuration) -> Transition<'a> {
+        Transition::predict_after(self.steps.clone(), self.subject, row, cluster)
+    }
+
+    fn predict_after(
+        steps: Vec<Configuration>,
+        subject: &'a Subject<'a>,
+        row: &Keyspace,
+        cluster: &'a Configuration,
+    ) -> Transition<'a> {
         let mut transition = Transition {
             subject,
             cluster,
-            steps: Vec::new(),
+            steps,
             error: None,
         };
         transition.error = transition.add_steps(row.clone()).err();
@@ -57,7 +71,9 @@ impl<'a> Transition<'a> {
             chooser.home.clone_from(home);
         }
 
-        row.record_disks(subject.present, subject.cluster);
+        for earlier in iter::once(subject.present).chain(&self.steps) {
+            row.record_disks(earlier, subject.cluster);
+        }
         for _ in 0..MAX_ROUNDS {
             let present = self.end();
             let target = chooser.follow(&row, present, cluster).map_err(FollowError::NoSystem)?;

@@ -63,6 +63,7 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
     let after = Transition::predict(subject, row, &change.next);
 
     assessment.warn_of_replacements(subject, row, &change.next);
+    assessment.warn_of_step_order(name, [&before, &after], row, &change.next);
     if after.error.is_some() {
         assessment.warn_of_pending_steps(subject, row, &change.next);
     }
@@ -238,6 +239,7 @@ pub(super) fn assess_placement(subject: &Subject<'_>, rule: &PlacementRule, asse
         return assessment.add(subject.name(), Problem::MembersUnknown);
     }
 
+    let pending = Transition::predict(subject, &row, subject.cluster);
     // The risks of R7 are reported as such, because the administrator accepts them with the placement.
     row.set_placement(PlacementRule {
         accepts_one_disk: true,
@@ -246,6 +248,7 @@ pub(super) fn assess_placement(subject: &Subject<'_>, rule: &PlacementRule, asse
 
     let transition = Transition::predict(subject, &row, subject.cluster);
     assessment.warn_of_replacements(subject, &row, subject.cluster);
+    assessment.warn_of_step_order(subject.name(), [&pending, &transition], &row, subject.cluster);
     if transition.error.is_some() || subject.log.is_sealed {
         assessment.warn_of_pending_steps(subject, &row, subject.cluster);
     }

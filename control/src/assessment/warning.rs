@@ -112,6 +112,28 @@ impl Assessment {
         }
     }
 
+    /// M17: warns of the risks that a keyspace gets only if it completes its `pending` steps before it follows `row` and
+    /// `cluster`. Its quorum system depends on each step (M16), so it may end with another one than `direct` does.
+    pub(super) fn warn_of_step_order(
+        &mut self,
+        log: &str,
+        [pending, direct]: [&Transition<'_>; 2],
+        row: &Keyspace,
+        cluster: &Configuration,
+    ) {
+        if pending.steps().is_empty() || mutated(ControlMutant::StepOrderIgnored) {
+            return;
+        }
+
+        let late = pending.followed_by(row, cluster);
+        if direct.error.is_some() || late.end().spec() != direct.end().spec() {
+            for AddedRisk { description, risk, .. } in remaining_risks(pending.end(), late.end(), &[]) {
+                let description = format!("if the keyspace first completes its pending change, {description}");
+                self.warn(log, Some(risk), description);
+            }
+        }
+    }
+
     /// M17: warns of the step that only replaces disks, in which a member that the keyspace lists outside its placement
     /// gets its labels from `cluster` (S6) while all other voters stay as they are. A node may request that step by
     /// itself, so the warning belongs to the change that makes it possible.

@@ -261,3 +261,27 @@ fn a_placement_waits_until_the_members_of_the_cluster_are_confirmed() {
     };
     assert_kills(&[ControlMutant::PlacedOnStaleMembers], decide, "waits: true, risks: []");
 }
+
+#[test]
+fn a_change_names_the_risk_that_a_keyspace_gets_by_completing_its_pending_steps_first() {
+    // The sizes do not fit three voters, but the step to four replaces them with majorities.
+    let lagging = || {
+        Cluster::new("abcab")
+            .with("orders", "abc", "counts 2/4")
+            .after(remove(4))
+    };
+    let assess = || lagging().assess(set_role(1, Role::Learner));
+    assert!(
+        summary(&assess()).contains("orders keyspace-stuck"),
+        "{}",
+        summary(&assess())
+    );
+    let late_risks = || {
+        let mut assessment = assess();
+        assessment
+            .warnings
+            .retain(|warning| warning.description.contains("first completes its pending change"));
+        warnings(&assessment)
+    };
+    assert_kills(&[ControlMutant::StepOrderIgnored], late_risks, "orders one-region");
+}

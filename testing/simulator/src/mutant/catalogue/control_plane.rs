@@ -96,6 +96,13 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             expected: Elsewhere(RiskAnnounced),
         },
         CatalogueEntry {
+            name: "step-order-ignored",
+            title: "Two changes in two steps",
+            change: "A keyspace that lags is expected to skip its pending steps, and to follow a change directly.",
+            outcome: "It gets majorities in the first step, and an unannounced region that commits alone in the second.",
+            expected: Elsewhere(RiskAnnounced),
+        },
+        CatalogueEntry {
             name: "placed-on-stale-members",
             title: "A placement on outdated members",
             change: "A placement is assessed with members that the leader of `default` has not confirmed.",
