@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use control::controller::Blocker;
 use quorum::goal::Survive;
-use quorum::{Configuration, Role, SystemSpec};
+use quorum::{Configuration, Member, Role, SystemSpec};
 use storage::machine::{Command, Keyspace, KeyspaceChange, PlacementCommand};
 use test_common::random::Random;
 
@@ -154,12 +154,17 @@ impl MultiLogCluster {
                 repairs.push(CommandKind::Member(host, MemberEdit::ReplaceDisk).of(log));
                 // S6 refuses the replacement if the keyspace has an old region of the node, and advises this update.
                 let listed = row.as_ref().and_then(Keyspace::newest);
-                if let Some(own) = listed.as_ref().and_then(|listed| listed.member(host.node()))
+                if let Some(listed) = &listed
+                    && let Some(own) = listed.member(host.node())
                     && let Some(current) = default.newest().member(host.node())
                     && own.region != current.region
                 {
                     let (region, zone) = (current.region.clone(), current.zone.clone());
                     repairs.push(CommandKind::Member(host, MemberEdit::Relabel { region, zone }).of(log));
+                    // Both commands then fail, and advise another quorum system.
+                    if !system_fits_labels(listed, current) {
+                        repairs.push(CommandKind::SetSystem(SystemSpec::Majority).of(log));
+                    }
                 }
             }
             if let Some(blocker) = self.blocker(log).filter(|blocker| blocker.needs_administrator()) {
@@ -197,6 +202,15 @@ impl MultiLogCluster {
         };
         cluster.is_lost(host) && !is_automatic && self.leader(log).is_some_and(|(_, own)| is_member(own))
     }
+}
+
+/// Returns whether a keyspace's quorum system remains valid if its member gets the labels of `current`.
+fn system_fits_labels(keyspace: &Configuration, current: &Member) -> bool {
+    let mut proposal = keyspace.proposal().clone();
+    for member in proposal.members.iter_mut().filter(|member| member.node == current.node) {
+        (member.region, member.zone) = (current.region.clone(), current.zone.clone());
+    }
+    Configuration::new(proposal).is_ok()
 }
 
 /// Sometimes returns a command that gives one of the `hosts` without a vote the place of a random voter.

@@ -97,8 +97,9 @@ pub(crate) struct MultiLogCluster {
     risk_oracles: Vec<RiskOracle>,
     /// The keyspaces whose leaders carry out exactly one change, which was admitted while voters were down.
     followed_changes: BTreeMap<usize, AdmittedChange>,
-    /// The logs for which a placement was requested without a known outcome, so that it may still be chosen.
-    unresolved_placements: BTreeSet<usize>,
+    /// The logs for which a placement was requested without a known outcome, so that it may still be chosen, and when
+    /// that request ended.
+    unresolved_placements: BTreeMap<usize, TrueTime>,
     machines: Vec<Machine>,
     operations: BTreeMap<Actor, RunningOperation>,
     stepped_commands: BTreeMap<Actor, SteppedCommand>,
@@ -137,7 +138,7 @@ impl MultiLogCluster {
             control: ControlPlan::draw(plan),
             logs: logs.clone().map(cluster).collect(),
             records: logs.clone().map(|_| LogRecord::default()).collect(),
-            unresolved_placements: BTreeSet::new(),
+            unresolved_placements: BTreeMap::new(),
             followed_changes: BTreeMap::new(),
             risk_oracles: logs.clone().map(risk_oracle).collect(),
             machines: (0..plan.nodes()).map(machine).collect(),

@@ -14,6 +14,7 @@ use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
 use crate::node_index::NodeIndex;
 use crate::plan::keyspaces::ControlFeature;
 use crate::verification::checker::{CheckResult, Violation};
+use crate::world::clock::TrueTime;
 use crate::world::cluster::control_requests::{LogRequest, LogResponse, RequestHandle};
 
 /// Who runs an operation. Each runs one at a time.
@@ -61,7 +62,8 @@ enum OperationStage {
     },
     AwaitingBarrier(WriteBarrier, RequestHandle),
     Polling(ViewPoll),
-    Requested(usize, RequestHandle),
+    /// The request was sent to this log at this time.
+    Requested(usize, RequestHandle, TrueTime),
     Removing(PendingRemoval),
 }
 
@@ -145,10 +147,10 @@ impl MultiLogCluster {
                     }
                     PollResult::Complete(_) | PollResult::Failed => None,
                 },
-                OperationStage::Requested(log, request) => match self.logs[log].take_response(request) {
+                OperationStage::Requested(log, request, sent) => match self.logs[log].take_response(request) {
                     Some(response) => {
                         if log == DEFAULT_LOG {
-                            self.track_placements(&operation, response.is_success());
+                            self.track_placements(&operation, sent, response.is_success());
                         }
                         if let Operation::Admin { command, .. } = &mut operation
                             && let CommandKind::Delete { seals } = &mut command.kind
@@ -277,11 +279,11 @@ impl MultiLogCluster {
         }
         let request = self.submit(log, replica, request)?;
         if self.is_abandoned(operation, replica) {
-            self.track_placements(operation, false);
+            self.track_placements(operation, self.now, false);
             self.finish_operation(actor, operation, &LogResponse::Disconnected);
             return Ok(None);
         }
-        Ok(Some(OperationStage::Requested(log, request)))
+        Ok(Some(OperationStage::Requested(log, request, self.now)))
     }
 
     /// Returns whether an operation ends directly after its request to `replica`.

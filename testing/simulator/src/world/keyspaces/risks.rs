@@ -15,6 +15,7 @@ use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
 use crate::verification::checker::down_voters::AdmittedChange;
 use crate::verification::checker::{CheckResult, Property, Violation, ensure};
 use crate::verification::coverage::CoveragePoint;
+use crate::world::clock::TrueTime;
 
 impl MultiLogCluster {
     /// Records the risks that a command reports when it is admitted: those that were accepted, and its warnings.
@@ -117,14 +118,15 @@ impl MultiLogCluster {
         Ok(())
     }
 
-    /// Records a response of `default`. A placement that has timed out may be chosen until that log commits again.
-    pub(super) fn track_placements(&mut self, operation: &Operation, is_success: bool) {
+    /// Records a response of `default`. A placement that has timed out may be chosen until that log commits a request
+    /// that was `sent` later.
+    pub(super) fn track_placements(&mut self, operation: &Operation, sent: TrueTime, is_success: bool) {
         if is_success {
-            self.unresolved_placements.clear();
+            self.unresolved_placements.retain(|_, ended| *ended >= sent);
         } else if let Operation::Admin { command, .. } = operation
             && matches!(command.kind, CommandKind::Place(_))
         {
-            self.unresolved_placements.insert(command.log);
+            self.unresolved_placements.insert(command.log, self.now);
         }
     }
 
@@ -136,7 +138,7 @@ impl MultiLogCluster {
             known.is_some_and(|known| known.role.votes() == member.role.votes())
         };
         !self.has_outstanding_request()
-            && !self.unresolved_placements.contains(&log)
+            && !self.unresolved_placements.contains_key(&log)
             && [cluster, own].iter().all(|ledger| ledger.possible().count() == 1)
             && own.newest().members().iter().all(has_role)
             && self.is_at_target(log)
