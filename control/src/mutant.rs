@@ -39,7 +39,7 @@ paxos::mutants! {
     RemainingRiskUnnamed = "remaining-risk-unnamed", "M17";
     /// The change that lets a new disk get other labels does not name the risk of that step.
     ReplacementRiskUnnamed = "replacement-risk-unnamed", "M17";
-    /// A keyspace that lags is expected to skip its pending steps, and to follow a change directly.
+    /// A keyspace that lags is assessed with only one order of its pending steps and the new ones.
     StepOrderIgnored = "step-order-ignored", "M17";
     /// A placement is assessed with members that the leader of `default` has not confirmed.
     PlacedOnStaleMembers = "placed-on-stale-members", "M17";

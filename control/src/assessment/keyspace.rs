@@ -64,6 +64,7 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
 
     assessment.warn_of_replacements(subject, row, &change.next);
     assessment.warn_of_step_order(name, [&before, &after], row, &change.next);
+    assessment.warn_of_skipped_steps(subject, [&before, &after]);
     if after.error.is_some() {
         assessment.warn_of_pending_steps(subject, row, &change.next);
     }

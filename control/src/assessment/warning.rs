@@ -134,6 +134,23 @@ impl Assessment {
         }
     }
 
+    /// M17: warns of the risks that a keyspace gets only if it skips its `pending` steps. Those may inherit a risk from
+    /// the present configuration, which the `direct` ones do not.
+    pub(super) fn warn_of_skipped_steps(&mut self, subject: &Subject<'_>, [pending, direct]: [&Transition<'_>; 2]) {
+        if pending.steps().is_empty() || mutated(ControlMutant::StepOrderIgnored) {
+            return;
+        }
+
+        let mut named = remaining_risks(subject.present, pending.end(), &[]);
+        named.extend(remaining_risks(pending.end(), direct.end(), &[]));
+        for AddedRisk { description, risk, .. } in remaining_risks(subject.present, direct.end(), &[]) {
+            if !risk.is_accepted(&Vec::from_iter(named.iter().map(|known| known.risk))) {
+                let description = format!("together with the keyspace's pending change, {description}");
+                self.warn(subject.name(), Some(risk), description);
+            }
+        }
+    }
+
     /// M17: warns of the step that only replaces disks, in which a member that the keyspace lists outside its placement
     /// gets its labels from `cluster` (S6) while all other voters stay as they are. A node may request that step by
     /// itself, so the warning belongs to the change that makes it possible.

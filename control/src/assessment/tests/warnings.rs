@@ -285,3 +285,20 @@ fn a_change_names_the_risk_that_a_keyspace_gets_by_completing_its_pending_steps_
     };
     assert_kills(&[ControlMutant::StepOrderIgnored], late_risks, "orders one-region");
 }
+
+#[test]
+fn a_change_names_the_risk_that_a_keyspace_gets_by_skipping_its_pending_steps() {
+    // The pending steps move the only voter to the region of the new ones, which therefore inherits its risk.
+    let relabel = |region: &'static str| update(2, move |member| member.region = region.to_owned());
+    let risks = || {
+        let mut lagging = Cluster::new("aba").with_orders("b").after(relabel("a"));
+        let row = lagging.0.keyspaces[0].row.as_mut().expect("a keyspace");
+        row.set_placement(PlacementRule::default());
+        warnings(&lagging.assess(relabel("b")))
+    };
+    assert_kills(
+        &[ControlMutant::StepOrderIgnored],
+        risks,
+        "orders one-region, orders one-region-stops",
+    );
+}

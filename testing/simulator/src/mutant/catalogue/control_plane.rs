@@ -98,7 +98,7 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
         CatalogueEntry {
             name: "step-order-ignored",
             title: "Two changes in two steps",
-            change: "A keyspace that lags is expected to skip its pending steps, and to follow a change directly.",
+            change: "A keyspace that lags is assessed with only one order of its pending steps and the new ones.",
             outcome: "It gets majorities in the first step, and an unannounced region that commits alone in the second.",
             expected: Elsewhere(RiskAnnounced),
         },
