@@ -159,6 +159,8 @@ impl CatalogueEntry {
             // A node whose clock is set back also responds slowly. Ignore the resulting liveness failure, because this
             // mutant is meant to test leases.
             ExpectedResult::Killed(_) if mutant == Mutant::WallClock => plan.ignoring(Property::Liveness),
+            // The disks of these runs stay slow, so a log can miss the deadline for its target without the mutant.
+            ExpectedResult::Killed(_) if mutant.rule() == "M21" => plan.ignoring(Property::TargetReached),
             ExpectedResult::Killed(_) | ExpectedResult::Elsewhere(_) => plan,
             ExpectedResult::Stuck => plan.checking_only(Property::Liveness),
             ExpectedResult::Survives(rules) => rules.iter().fold(plan, |plan, rule| plan.ignoring(*rule)),

@@ -51,6 +51,8 @@ pub(crate) enum FaultFocus {
     Snapshots,
     /// The optional inputs change often, so that followers are often not fit to lead.
     DriverInputs,
+    /// Every sync takes longer than an assessment.
+    SlowSyncs,
 }
 
 impl FaultFocus {
@@ -59,7 +61,7 @@ impl FaultFocus {
     pub(crate) fn for_mutant(mutant: Mutant) -> &'static [FaultFocus] {
         use FaultFocus::{
             Authentication, Changes, ClientLeases, DriverInputs, LateTransfers, LeaseConditions, Leases, LocalReads,
-            LongReadLeases, OldDisks, Pauses, Restarts, Snapshots, Stragglers, UnknownOutcomes,
+            LongReadLeases, OldDisks, Pauses, Restarts, SlowSyncs, Snapshots, Stragglers, UnknownOutcomes,
         };
         match mutant {
             Mutant::Core(
@@ -90,6 +92,7 @@ impl FaultFocus {
             Mutant::Core(CoreMutant::UnfitNodeTakesHint) => &[UnknownOutcomes, DriverInputs],
             Mutant::Control(ControlMutant::RecoveryIgnoresChange | ControlMutant::RecoveryIgnoresPending) => &[Changes],
             Mutant::Control(ControlMutant::RecoveryTrustsDamage) => &[OldDisks],
+            Mutant::Control(ControlMutant::WriteBarrierSkipped) => &[SlowSyncs],
             Mutant::ClockReadEarly => &[Leases, Pauses],
             Mutant::Core(CoreMutant::CanvassUntold) => &[Changes],
             Mutant::Core(CoreMutant::MemoryIgnored | CoreMutant::UntoldVotes | CoreMutant::JudgedLate) => &[OldDisks],
@@ -132,6 +135,7 @@ impl FaultFocus {
                 plan.load.timeout = plan.load.timeout.max(timeout * 8);
             }
             FaultFocus::DriverInputs => plan.driver.input_interval = Some(plan.tuning.election_timeout),
+            FaultFocus::SlowSyncs => plan.disk.least = plan.tuning.election_timeout,
             FaultFocus::Snapshots => snapshots(plan),
             FaultFocus::Changes => changes(plan),
             FaultFocus::LateTransfers => late_transfers(plan),
