@@ -254,11 +254,11 @@ impl Api {
                     }
                     let lock = match assessed.lock.confirm().await {
                         Ok(lock) => lock,
-                        Err(lost) if Instant::now() + RETRY_INTERVAL < give_up_at => {
+                        Err(lost @ RequestError::ChangeLockLost) if Instant::now() + RETRY_INTERVAL < give_up_at => {
                             rejected = Some((present, lost));
                             continue;
                         }
-                        Err(lost) => return Err(change_error(lost, kind, &self.status())),
+                        Err(failure) => return Err(change_error(failure, kind, &self.status())),
                     };
                     self.check_auth_unchanged()?;
                     let timeout = give_up_at.saturating_duration_since(Instant::now());

@@ -22,7 +22,7 @@ const RELEASE_DELAY: Duration = Duration::from_secs(3);
 pub struct ChangeLock {
     guard: Arc<dyn Send + Sync>,
     /// `Shared` makes the lock `Sync`.
-    is_exclusive: Shared<BoxFuture<'static, bool>>,
+    confirmation: Shared<BoxFuture<'static, Result<(), RequestError>>>,
 }
 
 /// A lock under which a change may be proposed.
@@ -32,24 +32,24 @@ pub struct ConfirmedLock(Arc<dyn Send + Sync>);
 struct DelayedRelease(Option<Arc<dyn Send + Sync>>);
 
 impl ChangeLock {
-    /// Wraps a guard that releases the lock when it is dropped. `is_exclusive` runs when the lock is confirmed.
+    /// Wraps a guard that releases the lock when it is dropped. `confirmation` runs when the lock is confirmed.
     pub fn new(
         guard: impl Send + Sync + 'static,
-        is_exclusive: impl Future<Output = bool> + Send + 'static,
+        confirmation: impl Future<Output = Result<(), RequestError>> + Send + 'static,
     ) -> ChangeLock {
         ChangeLock {
             guard: Arc::new(guard),
-            is_exclusive: is_exclusive.boxed().shared(),
+            confirmation: confirmation.boxed().shared(),
         }
     }
 
     /// M12: confirms the lock after the assessment.
     ///
     /// # Errors
-    /// Fails if a conflicting change may have been made meanwhile.
+    /// Fails if a conflicting change may have been made meanwhile, or if a required write barrier has failed (M21).
     pub async fn confirm(self) -> Result<ConfirmedLock, RequestError> {
-        let confirmed = self.is_exclusive.await.then_some(ConfirmedLock(self.guard));
-        confirmed.ok_or(RequestError::ChangeLockLost)
+        self.confirmation.await?;
+        Ok(ConfirmedLock(self.guard))
     }
 }
 

@@ -66,8 +66,8 @@ pub(crate) async fn acquire_despite(
             LockDecision::Proceed => {
                 info!(keyspace = log, "change lock acquired");
                 logs.announcements.record_acquired(&own);
-                commit_barrier(logs, log).await?;
-                return Ok(ChangeLock::new(guard, confirm(logs.clone(), own, responses)));
+                let barrier = commit_barrier(logs, log).await;
+                return Ok(ChangeLock::new(guard, confirm(logs.clone(), own, responses, barrier)));
             }
             LockDecision::Wait => kept = Some(guard),
             LockDecision::Yield => drop(guard),
@@ -105,14 +105,22 @@ pub(crate) async fn acquire_for(logs: &ClusterLogs, view: &ClusterView) -> Resul
     lock.confirm().await
 }
 
-/// M12: returns whether the lock that was acquired with the responses `before` has been exclusive. A peer that
-/// responded then must respond again. Any other one sees this node's announcement before it acquires a lock.
-async fn confirm(logs: ClusterLogs, own: Announcement, before: Responses) -> bool {
-    let is_confirmed = own.is_confirmed(&before.survey, &collect(&logs, &before.failed).await.survey);
-    if !is_confirmed {
+/// M12: checks that the lock that was acquired with the responses `before` has been exclusive. A peer that responded
+/// then must respond again. Any other one sees this node's announcement before it acquires a lock.
+///
+/// A failed `barrier` counts only here, so that a node with a full disk can still serve a dry run.
+async fn confirm(
+    logs: ClusterLogs,
+    own: Announcement,
+    before: Responses,
+    barrier: Result<(), RequestError>,
+) -> Result<(), RequestError> {
+    barrier?;
+    if !own.is_confirmed(&before.survey, &collect(&logs, &before.failed).await.survey) {
         warn!("change lock lost: a peer has made a conflicting change, or has stopped responding");
+        return Err(RequestError::ChangeLockLost);
     }
-    is_confirmed
+    Ok(())
 }
 
 /// Asks this node and its connected peers. Those that have just `failed` get less time.

@@ -12,7 +12,7 @@ use storage::machine::{AccessCommand, AccessRecords, NodeRevocation};
 use transport::Transport;
 
 use super::change_lock;
-use crate::cluster_logs::ClusterLogs;
+use crate::cluster_logs::{ClusterLogs, LEADER_TIMEOUT};
 
 /// The timeout for committing a change.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -66,6 +66,7 @@ impl RevocationAdmin {
             RevocationRequest::Allow { .. } => None,
         };
         let lock = change_lock::acquire_despite(&self.logs, DEFAULT_KEYSPACE, untrusted).await?;
+        default.read_barrier(LEADER_TIMEOUT).await?;
         let records = self.logs.state.access().ok_or(RequestError::StateIncomplete)?;
         let Some(command) = plan(request, &records, unix_time().as_secs().cast_signed()) else {
             return Ok(());

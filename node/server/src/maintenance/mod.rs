@@ -209,15 +209,16 @@ impl MaintenanceManager {
                 {
                     let acquired = change_lock::acquire(&self.logs, DEFAULT_KEYSPACE).await;
                     lock = Some(acquired.map_err(|error| match error {
-                        RequestError::ChangeInProgress => PermitError::Contended,
-                        _ => PermitError::Lock(error),
+                        RequestError::PeerUnchecked(_) => PermitError::Lock(error),
+                        _ => PermitError::Contended,
                     })?);
                 }
                 PermitDecision::Grant(change) => {
                     let is_granted = match lock.take() {
                         Some(lock) => match lock.confirm().await {
                             Ok(lock) => lock.hold_during(self.propose(change)).await?,
-                            Err(_lost) => false,
+                            Err(RequestError::ChangeLockLost) => false,
+                            Err(error) => return Err(PermitError::proposal_failed(error)),
                         },
                         None => self.propose(change).await?,
                     };

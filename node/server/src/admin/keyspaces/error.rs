@@ -58,7 +58,7 @@ impl KeyspaceError {
 
     pub(super) fn lock_lost(error: RequestError) -> KeyspaceError {
         KeyspaceError {
-            is_lock_lost: true,
+            is_lock_lost: error == RequestError::ChangeLockLost,
             ..KeyspaceError::temporary(error)
         }
     }

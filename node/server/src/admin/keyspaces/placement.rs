@@ -38,9 +38,11 @@ impl KeyspaceAdmin {
         }
         let lock = self.lock_changes(name).await?;
         // M21: the barrier of a keyspace's lock is optional, but a placement is committed in `default`.
-        let barrier = self.default.requests.write_barrier(self.default.request_timeout).await;
-        barrier.map_err(|failure| KeyspaceError::request_failed(DEFAULT, failure))?;
-        let known = self.cached_catalogue()?;
+        if !request.dry_run {
+            let barrier = self.default.requests.write_barrier(self.default.request_timeout).await;
+            barrier.map_err(|failure| KeyspaceError::request_failed(DEFAULT, failure))?;
+        }
+        let known = self.read_catalogue().await?;
         let row = catalogue_entry(&known, name)?;
         let log = self.log_named(name)?;
         let (status, cluster_status) = (log.status(), self.default.requests.status());
