@@ -112,8 +112,8 @@ impl Assessment {
         }
     }
 
-    /// M17: warns of the risks that a keyspace gets only if it completes its `pending` steps before it follows `row` and
-    /// `cluster`. Its quorum system depends on each step (M16), so it may end with another one than `direct` does.
+    /// M17: warns of the risks that a keyspace gets only if it completes its `pending` steps before it follows `row`
+    /// and `cluster`. Its quorum system depends on each step (M16), so it may end with another one than `direct` does.
     pub(super) fn warn_of_step_order(
         &mut self,
         log: &str,

@@ -16,9 +16,7 @@ pub enum TracerError {
     #[error("OTEL_EXPORTER_OTLP_PROTOCOL is {0:?}: use grpc or http/protobuf")]
     Protocol(String),
     /// The sampler is not supported.
-    #[error(
-        "OTEL_TRACES_SAMPLER is {0:?}: use always_on, always_off or traceidratio, with or without the prefix parentbased_"
-    )]
+    #[error("OTEL_TRACES_SAMPLER is {0:?}: use always_on, always_off or traceidratio, optionally after parentbased_")]
     Sampler(String),
     /// The sampler's argument is not a ratio.
     #[error("OTEL_TRACES_SAMPLER_ARG is {0:?}: use a number from 0 to 1")]

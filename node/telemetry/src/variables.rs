@@ -1,5 +1,5 @@
-//! Reads OpenTelemetry's standard variables for sampling and batching. The SDK would replace an invalid sampler with one
-//! that traces every call, and accepts sizes that exhaust the memory.
+//! Reads OpenTelemetry's standard variables for sampling and batching. The SDK would replace an invalid sampler with
+//! one that traces every call, and accepts sizes that exhaust the memory.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -152,7 +152,8 @@ mod tests {
         series.map(count).collect()
     }
 
-    /// Returns the voters that one commit is counted for. A second one is large, and must not count. n1 leads, n2 is 10 ms away, and n3 100 ms.
+    /// Returns the voters that one commit is counted for. A second one is large, and must not count.
+    /// n1 leads, n2 is 10 ms away, and n3 100 ms.
     fn late(is_n2_connected: bool, millis: u64, voters: [u8; 2], last: u64) -> Vec<String> {
         let peer = |node, round_trip_ms, connected| MemberStatus {
             node: NodeId(node),

@@ -99,7 +99,7 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             name: "step-order-ignored",
             title: "Two changes in two steps",
             change: "A keyspace that lags is assessed with only one order of its pending steps and the new ones.",
-            outcome: "It gets majorities in the first step, and an unannounced region that commits alone in the second.",
+            outcome: "It gets majorities in one step, and in the next a region commits alone, unannounced.",
             expected: Elsewhere(RiskAnnounced),
         },
         CatalogueEntry {
@@ -470,7 +470,7 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             name: "write-barrier-skipped",
             title: "A proposal that outlasts its lock",
             change: "A node only reads `default` before it assesses a change.",
-            outcome: "It misses a placement whose node has crashed. Both changes are chosen, and leave a keyspace one voter.",
+            outcome: "It misses a placement that has timed out. Both are chosen, and a keyspace loses its voters.",
             expected: Killed(RiskAnnounced),
         },
     ],
