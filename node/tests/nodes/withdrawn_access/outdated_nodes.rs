@@ -9,11 +9,11 @@ use super::administrators::{Administrator, TokenWithdrawal};
 use super::users::{User, UserWithdrawal};
 use super::{ABSENT, FULL, Holder, LEADER, await_access, await_applied, restart, start_cluster};
 use crate::named_tokens::{FILE_TOKEN, await_code, create};
+use crate::support::Member;
 use crate::support::admin::{run_ok, run_until, words};
 use crate::support::certificates::issue_for_seconds;
 use crate::support::observe::eventually;
 use crate::support::peer_calls::call_as_peer;
-use crate::support::{Cluster, Member};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_node_that_executes_a_forwarded_change_checks_its_token_again() {

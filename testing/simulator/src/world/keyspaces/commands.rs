@@ -35,7 +35,8 @@ pub(super) struct AdminCommand {
 pub(super) enum CommandKind {
     Member(NodeIndex, MemberEdit),
     SetSystem(SystemSpec),
-    /// Applies a configuration with majorities, and without the nodes that have left the cluster.
+    /// Applies a configuration with majorities, and without the nodes that have left the cluster. After the faults, it
+    /// also omits the voters without a working replica, if a majority would need them.
     DropRemoved,
     Place(BTreeSet<String>),
     SetGoal {
@@ -260,6 +261,11 @@ impl MultiLogCluster {
                 let (mut proposal, cluster) = (present.proposal().clone(), view.default.newest()?);
                 proposal.system = SystemSpec::Majority;
                 proposal.members.retain(|member| cluster.member(member.node).is_some());
+                let voters = proposal.members.iter().filter(|member| member.role.votes());
+                let working = voters.clone().filter(|member| subject.votes(member.node)).count();
+                if self.is_recovering && subject.voting.is_some() && 2 * working <= voters.count() {
+                    proposal.members.retain(|member| subject.votes(member.node));
+                }
                 present.followed_by(proposal).ok()?
             }
             _ => return None,
