@@ -435,7 +435,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: synod-certifier-089d6dee
+  name: synod-certifier-2321e0ba
   namespace: "synod"
   labels: {app.kubernetes.io/name: synod-certifier, app.kubernetes.io/part-of: synod}
   annotations: {argocd.argoproj.io/sync-wave: "-2"}
