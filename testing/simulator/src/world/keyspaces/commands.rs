@@ -123,6 +123,8 @@ impl MultiLogCluster {
                 return Ok(None);
             }
             CommandKind::SetHome(region) => return propose(log, KeyspaceChange::Home { region }),
+            // The command begins with a linearizable read, and ends only a goal that it has seen.
+            CommandKind::EndGoal if subject.voting.is_none() && subject.goal.is_none() => return Ok(None),
             CommandKind::EndGoal => {
                 self.announce_end_of_goal(view, subject);
                 return Ok(Some((log, LogRequest::Propose(GoalCommand::End.encode()))));
