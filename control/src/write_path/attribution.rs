@@ -1,6 +1,7 @@
 //! Sums the excess time of a write by cause, and selects the cause to name. Times are in microseconds.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use quorum::NodeId;
 
@@ -10,10 +11,17 @@ use super::evidence::Evidence;
 /// The rate at which a healthy link, disk or applier handles batches at least.
 const BYTES_PER_MICROSECOND: u64 = 20;
 /// A batch of this size needs several round trips on a link that has been idle.
-pub const LARGE_BATCH_BYTES: u64 = 64 << 10;
+const LARGE_BATCH_BYTES: u64 = 64 << 10;
 
 /// The number of tasks that run in turn for one step of a write at one node.
 const TASKS_PER_STEP: u64 = 3;
+
+/// Returns the time that the size of a batch may add to its commit on healthy links and disks.
+pub fn transfer_time(bytes: u64, round_trip: Duration) -> Duration {
+    // In slow start, the congestion window doubles with each round trip.
+    let round_trips = (bytes / LARGE_BATCH_BYTES).checked_ilog2().map_or(0, |log| log + 2);
+    round_trip * round_trips + Duration::from_micros(bytes / BYTES_PER_MICROSECOND)
+}
 
 /// Excess time by cause.
 #[derive(Clone, Debug, Default)]

@@ -36,7 +36,7 @@ mod round_trips;
 mod tests;
 mod vote_path;
 
-pub use attribution::LARGE_BATCH_BYTES;
+pub use attribution::transfer_time;
 pub use baseline::LatencyBaseline;
 pub use cause::Cause;
 pub use critical_path::explain;

@@ -140,7 +140,7 @@ impl ConsensusMetrics {
                     voters: *voters,
                 });
                 self.phase2.observe(seconds);
-                self.late_voters.record(took, *bytes, *voters, *last);
+                self.late_voters.record(*proposed, now, *bytes, *voters, *last);
                 self.quorum_wait
                     .with_label_values(&["2", region(*last)])
                     .inc_by(seconds);

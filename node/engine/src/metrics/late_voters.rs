@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
-use control::write_path::LARGE_BATCH_BYTES;
+use control::write_path::transfer_time;
 use parking_lot::Mutex;
+use paxos::Time;
 use prometheus::{IntCounter, IntCounterVec, Registry};
 use quorum::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem as _};
 use status::{NodeStatus, Role};
@@ -28,14 +29,15 @@ struct State {
     /// The counters by member index; `None` for a learner.
     voters: Vec<Option<(NodeId, IntCounter)>>,
     nearest: Option<NearestQuorum>,
+    /// When healthy voters would have received the last batch, without the round trip. Later batches wait for it.
+    transferred: Option<Time>,
 }
 
 /// The quorum that should commit.
 #[derive(Copy, Clone)]
 struct NearestQuorum {
     members: NodeSet,
-    /// The duration above which a commit is late.
-    limit: Duration,
+    round_trip: Duration,
 }
 
 impl LateVoters {
@@ -62,7 +64,7 @@ impl LateVoters {
         };
         *self.state.lock() = State {
             voters: configuration.members().iter().zip(0..).map(voter).collect(),
-            nearest: None,
+            ..State::default()
         };
     }
 
@@ -74,15 +76,18 @@ impl LateVoters {
         self.state.lock().nearest = nearest.flatten();
     }
 
-    /// Records a commit whose quorum `voters` was completed by `last`. A large batch is slow even with healthy voters.
-    pub(super) fn record(&self, took: Duration, bytes: usize, voters: NodeSet, last: NodeId) {
-        if bytes as u64 >= LARGE_BATCH_BYTES {
-            return;
-        }
-        let state = self.state.lock();
-        let Some(nearest) = state.nearest.filter(|nearest| took > nearest.limit) else {
+    /// Records a commit whose quorum `voters` was completed by `last`.
+    pub(super) fn record(&self, proposed: Time, chosen: Time, bytes: usize, voters: NodeSet, last: NodeId) {
+        let mut state = self.state.lock();
+        let Some(nearest) = state.nearest else {
             return;
         };
+        let started = state.transferred.map_or(proposed, |previous| previous.max(proposed));
+        let transferred = chosen.min(started + transfer_time(bytes as u64, nearest.round_trip));
+        state.transferred = Some(transferred);
+        if chosen.since(transferred) <= nearest.round_trip + MIN_DELAY.max(nearest.round_trip / 4) {
+            return;
+        }
         for index in nearest.members {
             if let Some(Some((node, late))) = state.voters.get(usize::from(index))
                 && (*node == last || !voters.contains(index))
@@ -109,9 +114,8 @@ impl NearestQuorum {
         let members = configuration.members().iter();
         let costs = Vec::from_iter(members.map(|member| round_trip_micros(member.node).unwrap_or(u64::MAX)));
         let members = configuration.pick(Phase::Two, &costs)?;
-        let predicted = Duration::from_micros(members.iter().map(|index| costs[usize::from(index)]).max()?);
-        let limit = predicted + MIN_DELAY.max(predicted / 4);
-        Some(NearestQuorum { members, limit })
+        let round_trip = Duration::from_micros(members.iter().map(|index| costs[usize::from(index)]).max()?);
+        Some(NearestQuorum { members, round_trip })
     }
 }
 
@@ -152,9 +156,8 @@ mod tests {
         series.map(count).collect()
     }
 
-    /// Returns the voters that one commit is counted for. A second one is large, and must not count.
     /// n1 leads, n2 is 10 ms away, and n3 100 ms.
-    fn late(is_n2_connected: bool, millis: u64, voters: [u8; 2], last: u64) -> Vec<String> {
+    fn leader(is_n2_connected: bool) -> (Registry, LateVoters) {
         let peer = |node, round_trip_ms, connected| MemberStatus {
             node: NodeId(node),
             round_trip_ms: Some(round_trip_ms),
@@ -171,20 +174,46 @@ mod tests {
         let metrics = LateVoters::new(&registry);
         metrics.set_members(&configuration);
         metrics.update(&status, &configuration);
-        metrics.record(
-            Duration::from_millis(millis),
-            100,
-            voters.into_iter().collect(),
-            NodeId(last),
-        );
-        metrics.record(
-            Duration::from_secs(1),
-            1 << 20,
-            voters.into_iter().collect(),
-            NodeId(last),
-        );
+        (registry, metrics)
+    }
+
+    fn at(millis: u64) -> Time {
+        Time::ZERO + Duration::from_millis(millis)
+    }
+
+    /// Returns the voters that one small commit is counted for.
+    fn late(is_n2_connected: bool, millis: u64, voters: [u8; 2], last: u64) -> Vec<String> {
+        let (registry, metrics) = leader(is_n2_connected);
+        metrics.record(at(0), at(millis), 100, voters.into_iter().collect(), NodeId(last));
         let counted = counts(&registry).into_iter().filter(|(_, count)| *count > 0);
         counted.map(|(name, _)| name).collect()
+    }
+
+    /// Returns how often n2 is late. A commit has the times of its proposal and of n2's vote, and its size.
+    fn late_commits(commits: &[(u64, u64, usize)]) -> u64 {
+        let (registry, metrics) = leader(true);
+        for &(proposed, chosen, bytes) in commits {
+            metrics.record(at(proposed), at(chosen), bytes, [0, 1].into_iter().collect(), NodeId(2));
+        }
+        counts(&registry)[1].1
+    }
+
+    #[test]
+    fn a_large_batch_is_late_only_if_its_size_does_not_explain_the_commit() {
+        assert_eq!(late_commits(&[(0, 120, 1 << 20)]), 0);
+        assert_eq!(late_commits(&[(0, 300, 1 << 20)]), 1);
+        assert_eq!(late_commits(&[(0, 100, 100_000)]), 1);
+    }
+
+    #[test]
+    fn waiting_for_an_earlier_batch_is_not_late() {
+        assert_eq!(late_commits(&[(0, 120, 1 << 20), (1, 121, 100)]), 0);
+        assert_eq!(late_commits(&[(0, 120, 100), (1, 121, 100)]), 2);
+        assert_eq!(
+            late_commits(&[(0, 15, 1 << 20), (20, 100, 100)]),
+            1,
+            "the large batch had committed"
+        );
     }
 
     #[test]
