@@ -17,6 +17,7 @@ const LARGE_BATCH_BYTES: u64 = 64 << 10;
 const TASKS_PER_STEP: u64 = 3;
 
 /// Returns the time that the size of a batch may add to its commit on healthy links and disks.
+#[must_use]
 pub fn transfer_time(bytes: u64, round_trip: Duration) -> Duration {
     // In slow start, the congestion window doubles with each round trip.
     let round_trips = (bytes / LARGE_BATCH_BYTES).checked_ilog2().map_or(0, |log| log + 2);
