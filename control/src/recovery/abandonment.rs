@@ -2,6 +2,7 @@
 //!
 //! A recovery on a copy of a disk has the same record as one on the disk itself, and its nodes have valid certificates.
 //! Only the address tells them apart: the node that responds at a member's recorded address has that member's place.
+//! A record from any other source needs a [proof](super::proof).
 //!
 //! A side abandons a recovery by removing or replacing its survivors. The configurations show that: a change gives
 //! a new disk its own epoch as the incarnation (R9), and the disks of the survivors are older than the configuration
@@ -50,12 +51,17 @@ impl RecordRecipient<'_> {
         }
 
         // A cluster outlives the survivors of its own recoveries, so their absence tells a new disk nothing.
-        let is_abandoned = if self.is_empty && !peer.excludes(self.disk.node, self.disk.incarnation) {
+        let is_abandoned = if self.is_new_disk(peer) {
             self.was_admitted_by_lost_side(peer)
         } else {
             self.has_abandoned(peer, source.node)
         };
         !is_abandoned || mutated(ControlMutant::AbandonedRecoveryApplies)
+    }
+
+    /// Returns whether this disk would join the peer's recovery, instead of being fenced by it.
+    pub(super) fn is_new_disk(&self, peer: &RecoveryRecord) -> bool {
+        self.is_empty && !peer.excludes(self.disk.node, self.disk.incarnation)
     }
 
     /// Returns whether `source` is a member at the address in this node's configuration.
@@ -112,7 +118,7 @@ impl RecordRecipient<'_> {
             .max()
     }
 
-    fn has_missed(&self, recovery: u64) -> bool {
+    pub(super) fn has_missed(&self, recovery: u64) -> bool {
         self.record.is_none_or(|own| !own.generation.contains(&recovery))
     }
 

@@ -14,6 +14,7 @@
 //! | `coordinator` | the rounds of one attempt (R13, R16) |
 //! | `participant`, `record` | a survivor's state, and the fence (R13, R14) |
 //! | `abandonment` | the recoveries that a node ignores (R14, R22) |
+//! | `confirmation`, `proof` | the evidence with which any member fences, and its refutation (R23, R24) |
 //! | `missing_replicas` | the keyspaces that must be restored |
 //! | `members` | the configurations without the lost nodes, and with their new disks |
 //! | `space` | whether the survivors have the disk space to finish |
@@ -22,6 +23,7 @@
 
 mod abandonment;
 mod changes;
+mod confirmation;
 mod coordinator;
 mod encoded;
 mod error;
@@ -34,6 +36,7 @@ mod missing_replicas;
 mod participant;
 mod plan;
 mod progress;
+mod proof;
 mod record;
 mod rejoin;
 mod report;
@@ -45,6 +48,7 @@ mod tests;
 
 pub use abandonment::{RecordRecipient, RecordSource};
 pub use changes::LogChanges;
+pub use confirmation::Confirmations;
 pub use coordinator::{Coordinator, RecoveryOrder, RecoveryOutcome, Request, Step};
 pub use error::{RecoveryError, SupersededError};
 pub use evidence::{DiskDefect, DiskRecord, Lineage, MixedLineageError, Survivor};
@@ -55,6 +59,7 @@ pub use merge::{LogMerge, LossVerdict};
 pub use missing_replicas::{lacks_replicas, restore_advice};
 pub use participant::{Participant, PeerRecordEffect};
 pub use progress::{LogProgress, RejoinProgress};
+pub use proof::{ProofVerdict, RecoveryProof, RefutedRecoveries, SurvivorResponse};
 pub use record::{KeyspaceLabel, KeyspaceVerdict, LogRecord, LostNode, RecoveryPhase, RecoveryRecord, RecoveryRisk};
 pub use rejoin::{RejoinStep, RejoinView};
 pub use report::{NodeReport, ProbeResponse, ReplicaSummary};

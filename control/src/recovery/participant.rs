@@ -12,6 +12,7 @@
 use std::collections::BTreeSet;
 
 use paxos::MemberId;
+use quorum::Member;
 
 use super::error::SupersededError;
 use super::progress::RejoinProgress;
@@ -90,9 +91,12 @@ impl Participant {
     ///
     /// # Errors
     /// R13: fails if the logs may have run since that attempt got its report.
-    pub fn fence(&mut self, record: RecoveryRecord) -> Result<(), SupersededError> {
+    pub fn fence(&mut self, mut record: RecoveryRecord) -> Result<(), SupersededError> {
         if !self.is_held_by(record.id()) || !record.descends_from(self.record()) {
             return Err(SupersededError);
+        }
+        if let Some(earlier) = self.record() {
+            record.merge_confirmations(earlier);
         }
         self.record = Some(record);
         Ok(())
@@ -133,9 +137,20 @@ impl Participant {
         }
     }
 
-    /// R14: handles a record that this node [accepts](super::RecordRecipient::accepts). `disk` is its identity in
-    /// `default`, and `is_empty` tells whether that disk has never taken part in a log.
+    /// R23: handles the record with which an [unconfirmed](RecoveryRecord::list_unconfirmed) survivor of this recovery
+    /// has responded. The call must have gone directly to the member's own address.
+    pub fn confirm(&mut self, recovery: u64, survivor: &Member, response: Option<&RecoveryRecord>) {
+        if let Some(record) = &mut self.record {
+            record.confirm(recovery, survivor, response);
+        }
+    }
+
+    /// R14: handles a record that this node [accepts](super::RecordRecipient::accepts), or whose proof holds. `disk` is
+    /// its identity in `default`, and `is_empty` tells whether that disk has never taken part in a log.
     pub fn on_peer_record(&mut self, peer: &RecoveryRecord, disk: MemberId, is_empty: bool) -> PeerRecordEffect {
+        if let Some(own) = &mut self.record {
+            own.merge_confirmations(peer);
+        }
         self.add_progress(peer.id(), &peer.progress);
         if self.advance(peer.id(), peer.phase).is_ok() || self.record().is_some_and(|own| own.descends_from(Some(peer)))
         {

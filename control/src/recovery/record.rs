@@ -8,6 +8,7 @@ use quorum::{Incarnation, Member, NodeId, Role};
 use serde::{Deserialize, Serialize};
 
 use super::changes::LogChanges;
+use super::confirmation::Confirmations;
 use super::encoded;
 use super::progress::RejoinProgress;
 
@@ -37,6 +38,9 @@ pub struct RecoveryRecord {
     /// their watermarks, and release 0.6 does not keep this field.
     #[serde(default, with = "encoded", skip_serializing_if = "BTreeMap::is_empty")]
     pub sealed_watermarks: BTreeMap<u64, Vec<(MemberId, DiskWatermark)>>,
+    /// R23: where the survivors of this recovery and of earlier ones have responded. Release 0.8 does not keep this.
+    #[serde(default, skip_serializing_if = "Confirmations::is_empty")]
+    pub confirmations: Confirmations,
     /// The members that do not take part.
     pub lost: Vec<LostNode>,
     /// The logs, by ID.
@@ -244,6 +248,14 @@ impl RecoveryRecord {
             return BTreeMap::new();
         }
         self.lost.iter().map(|lost| (lost.node, lost.incarnation)).collect()
+    }
+
+    /// Returns the survivors of this recovery or of an earlier one, if the record has them.
+    pub(super) fn survivors_of(&self, recovery: u64) -> Option<&BTreeSet<NodeId>> {
+        if recovery == self.id() {
+            return Some(&self.survivors);
+        }
+        self.earlier_survivors.get(&recovery)
     }
 
     /// R14: returns whether a survivor of `rival` has taken part in this history since the two have forked.

@@ -7,6 +7,7 @@ use quorum::{Configuration, NodeId, Phase, Role};
 use storage::machine::RecoveryCommand;
 
 use super::changes::LogChanges;
+use super::confirmation::Confirmations;
 use super::error::RecoveryError;
 use super::evidence::{DiskRecord, Lineage};
 use super::installation::Installation;
@@ -324,6 +325,8 @@ impl<'r> Survey<'r> {
                 .map(RecoveryRecord::list_fenced_keyspaces)
                 .unwrap_or_default(),
             sealed_watermarks: self.sealed_watermarks(attempt, outcomes),
+            // Each survivor adds those that it knows when it stores the record.
+            confirmations: Confirmations::default(),
             progress: RejoinProgress::default(),
         };
 

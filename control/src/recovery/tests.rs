@@ -3,6 +3,7 @@
 mod abandonment;
 mod attempts;
 mod evidence;
+mod proof;
 mod rejoin;
 mod space;
 
@@ -76,6 +77,7 @@ fn record(generation: &[u64], phase: RecoveryPhase, survivors: &[u64]) -> Recove
         earlier_survivors: BTreeMap::new(),
         earlier_fenced: BTreeMap::new(),
         sealed_watermarks: BTreeMap::new(),
+        confirmations: Confirmations::default(),
         progress: RejoinProgress::default(),
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::{fs, io};
 
-use control::recovery::{Participant, RecoveryPhase, RecoveryRecord};
+use control::recovery::{Participant, RecoveryPhase, RecoveryRecord, RefutedRecoveries};
 use engine::current_state::StateHandle;
 use engine::requests::RequestHandle;
 use serde::Serialize;
@@ -27,7 +27,7 @@ pub(crate) struct RecoveryState {
     transport: Transport,
     participant: watch::Sender<Participant>,
     /// Held to change the participant, to use a sealed journal, and to resume a log.
-    lock: Mutex<()>,
+    lock: Mutex<RefutedRecoveries>,
     logs: watch::Sender<BTreeMap<u64, Weak<SealableLog>>>,
     pub(crate) foreign: ForeignRecoveries,
 }
@@ -44,7 +44,7 @@ pub(crate) struct SealableLog {
 /// Exclusive access to the participant and to the sealed journals.
 pub(crate) struct RecoveryGuard<'s> {
     state: &'s RecoveryState,
-    _lock: MutexGuard<'s, ()>,
+    refuted: MutexGuard<'s, RefutedRecoveries>,
 }
 
 impl RecoveryState {
@@ -54,7 +54,7 @@ impl RecoveryState {
             data_dir: data_dir.to_owned(),
             transport,
             participant: watch::Sender::default(),
-            lock: Mutex::default(),
+            lock: Mutex::new(load_json(data_dir, RefutedRecoveries::FILE_NAME)?.unwrap_or_default()),
             logs: watch::Sender::default(),
             foreign: ForeignRecoveries::default(),
         };
@@ -73,7 +73,7 @@ impl RecoveryState {
     pub(crate) async fn lock(&self) -> RecoveryGuard<'_> {
         RecoveryGuard {
             state: self,
-            _lock: self.lock.lock().await,
+            refuted: self.lock.lock().await,
         }
     }
 
@@ -108,6 +108,16 @@ impl RecoveryState {
 impl RecoveryGuard<'_> {
     pub(crate) fn participant(&self) -> watch::Ref<'_, Participant> {
         self.state.participant.borrow()
+    }
+
+    pub(crate) fn refuted(&self) -> &RefutedRecoveries {
+        &self.refuted
+    }
+
+    /// R24: remembers that a survivor has refuted this recovery. After an error, that lasts until the process ends.
+    pub(crate) fn refute(&mut self, recovery: u64) -> io::Result<()> {
+        self.refuted.insert(recovery);
+        block_in_place(|| save_json(&self.state.data_dir, RefutedRecoveries::FILE_NAME, &*self.refuted))
     }
 
     /// Changes the participant. A new record is durable before it has any effect.

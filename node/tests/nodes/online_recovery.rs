@@ -3,6 +3,7 @@
 mod abandoned_archive;
 mod edges;
 mod evidence;
+mod proof;
 mod rejoin;
 mod repeats;
 mod revisions;

@@ -4,7 +4,7 @@ use super::*;
 use crate::mutant::{self, ControlMutant};
 
 /// Nodes 1 and 2 have recovered `default` in epoch 2, without nodes 3 and 4.
-fn recovered() -> RecoveryRecord {
+pub(super) fn recovered() -> RecoveryRecord {
     let record = Survivors::new(SMALL_PHASE_2).recover().unwrap().record.unwrap();
     RecoveryRecord {
         phase: Finished,
@@ -13,7 +13,7 @@ fn recovered() -> RecoveryRecord {
 }
 
 /// Returns a configuration with these voters, each a node and its incarnation.
-fn cluster(epoch: u64, disks: &[(u64, u64)]) -> Configuration {
+pub(super) fn cluster(epoch: u64, disks: &[(u64, u64)]) -> Configuration {
     let numbers = Vec::from_iter(disks.iter().map(|(node, _)| *node));
     let mut proposal = configuration("majority", &numbers).proposal().clone();
     proposal.epoch = Epoch(epoch);
@@ -23,7 +23,7 @@ fn cluster(epoch: u64, disks: &[(u64, u64)]) -> Configuration {
     Configuration::new(proposal).unwrap()
 }
 
-fn recipient(cluster: &Configuration, node: u64, is_empty: bool) -> RecordRecipient<'_> {
+pub(super) fn recipient(cluster: &Configuration, node: u64, is_empty: bool) -> RecordRecipient<'_> {
     RecordRecipient {
         disk: MemberId::of(cluster.member(NodeId(node)).unwrap()),
         is_empty,

@@ -99,6 +99,12 @@ fn consequences(response: &RecoverResponse) -> Vec<String> {
     if response.keyspaces.iter().any(|keyspace| keyspace.may_reuse_revisions) {
         lines.push("WARNING: a survivor runs version 0.5, so the last writes may get the revisions of lost ones. Upgrade all survivors before the recovery, or restart the clients after it.");
     }
+    if response.unconfirmed {
+        lines.push(
+            "WARNING: no survivor responds at its recorded address. A lost node that returns is fenced only if it \
+             reaches one at the address that it knows. See docs/reference/behaviour/recovery.md#fencing",
+        );
+    }
     let mut lines = Vec::from_iter(lines.into_iter().map(str::to_owned));
     let (resuming, stopped): (Vec<_>, Vec<_>) = taking(RecoveryRisk::NoQuorum).partition(|keyspace| keyspace.resumes);
     if !stopped.is_empty() {

@@ -9,8 +9,8 @@ use admin_api::recovery::{RecoverRequest, RecoverResponse, RecoveredKeyspace};
 use base::random::random_u64;
 use control::assessment::{Assessment, WarningReport};
 use control::recovery::{
-    Coordinator, KeyspaceOutcome, ProbeResponse, RecoveryError, RecoveryOrder, RecoveryOutcome, Request, Step,
-    demote_lost,
+    Coordinator, KeyspaceOutcome, ProbeResponse, RecoveryError, RecoveryOrder, RecoveryOutcome, RecoveryPhase,
+    RecoveryRecord, Request, Step, demote_lost,
 };
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Member, NodeId, Phase, Voters};
@@ -19,6 +19,7 @@ use storage::machine::{Command, Keyspace, KeyspaceChange};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
+use super::addresses::confirm_survivors;
 use super::{ExecutionError, RecoveryService, select_nodes};
 use crate::calls::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::cluster_logs::LEADER_TIMEOUT;
@@ -57,10 +58,14 @@ impl RecoveryService {
         let (outcome, full_disks) = outcome?;
         let mut problems = BTreeMap::new();
         if !order.is_dry_run {
-            problems = self.confirm_keyspaces(&outcome, &order.survivors).await;
+            (problems, ()) = tokio::join!(
+                self.confirm_keyspaces(&outcome, &order.survivors),
+                confirm_survivors(&self.state, &self.logs.caller, &cluster),
+            );
             problems.extend(self.introduce_deleted(&outcome).await);
         }
         let record = outcome.record.as_ref();
+        let is_unconfirmed = |own: RecoveryRecord| own.phase == RecoveryPhase::Finished && !own.is_confirmed();
         let keyspaces = outcome.keyspaces.iter().map(|keyspace| {
             let mut described = self.describe(keyspace, &order.survivors);
             described.problem = problems.remove(&described.name);
@@ -73,6 +78,7 @@ impl RecoveryService {
                 .filter(|_| !(order.is_dry_run && outcome.is_needed))
                 .map(|record| record.name()),
             changed: outcome.is_needed,
+            unconfirmed: !order.is_dry_run && self.state.record().is_some_and(is_unconfirmed),
             not_fenced: lost
                 .clone()
                 .filter(|member| !record.is_some_and(|record| record.excludes(member.node, member.incarnation)))

@@ -45,9 +45,9 @@ pub(crate) enum ExecutionError {
     #[error("{0} must run this version to apply the recovered log: upgrade it")]
     NeedsUpgrade(String),
     #[error(
-        "{0} trusts only the survivors of the recovery that fenced it, and none of them runs in the cluster. Rejoin \
-         one of those first. Otherwise stop {0}, move its data directory away, run `synod member replace {0}`, and \
-         repeat the command"
+        "{0} trusts only the member that fenced it and the survivors of that recovery, and none of them runs in the \
+         cluster. Rejoin one of those first. Otherwise stop {0}, move its data directory away, run `synod member \
+         replace {0}`, and repeat the command"
     )]
     NoTrustedSurvivor(String),
     #[error(

@@ -5,6 +5,7 @@
 //! DATA_DIR/fenced/ID/           its earlier data directory, with the recovery's record and its own earlier one
 //! ```
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::process::CommandExt as _;
@@ -47,16 +48,18 @@ struct Marker {
     /// The name of the directory for the data.
     directory: String,
     record: RecoveryRecord,
+    /// The member that has sent the record. Release 0.8 omits this field.
+    sender: Option<NodeId>,
 }
 
 /// Records the fence, and restarts the program within this process. Unlike a shutdown, that completes no request and
 /// uploads nothing, and it needs no supervisor. Returns only after a failure.
-pub(super) fn enter(settings: &Settings, record: RecoveryRecord) -> FatalError {
+pub(super) fn enter(settings: &Settings, record: RecoveryRecord, sender: NodeId) -> FatalError {
     error!(
         recovery = record.name(),
         "the cluster was recovered without this node, which stops serving"
     );
-    let restarted = write_marker(&settings.data_dir, record).and_then(|()| std::env::current_exe());
+    let restarted = write_marker(&settings.data_dir, record, sender).and_then(|()| std::env::current_exe());
     let error = restarted.map_or_else(
         |error| error,
         |program| Command::new(program).args(std::env::args_os().skip(1)).exec(),
@@ -66,14 +69,22 @@ pub(super) fn enter(settings: &Settings, record: RecoveryRecord) -> FatalError {
     ))
 }
 
-fn write_marker(data_dir: &Path, record: RecoveryRecord) -> io::Result<()> {
+fn write_marker(data_dir: &Path, record: RecoveryRecord, sender: NodeId) -> io::Result<()> {
     let (fenced, mut directory) = (data_dir.join(Store::FENCED_DIR), record.name());
     while fenced.join(&directory).try_exists()? {
         directory.push_str("-again");
     }
     fs::create_dir_all(&fenced)?;
     File::open(data_dir)?.sync_all()?;
-    save_json(&fenced, MARKER, &Marker { directory, record })
+    save_json(
+        &fenced,
+        MARKER,
+        &Marker {
+            directory,
+            record,
+            sender: Some(sender),
+        },
+    )
 }
 
 /// If this node is fenced, sets its data aside and waits for its new identity. Returns whether it was fenced.
@@ -84,7 +95,12 @@ pub(crate) fn wait_if_fenced(settings: &mut Settings) -> Result<bool, FatalError
         check_access(&settings.data_dir)?;
         Err(FatalError(format!("cannot read {error}")))
     });
-    let Some(Marker { directory, record }) = marker? else {
+    let Some(Marker {
+        directory,
+        record,
+        sender,
+    }) = marker?
+    else {
         return Ok(false);
     };
     let kept = fenced.join(directory);
@@ -98,9 +114,11 @@ pub(crate) fn wait_if_fenced(settings: &mut Settings) -> Result<bool, FatalError
         settings.node
     );
     warn!("{reason}");
+    // U8: this node does not know which certificates are revoked. The sender may be all that is left of its side.
+    let trusted = BTreeSet::from_iter(record.survivors.iter().copied().chain(sender));
     let readmission = with_transport(settings, async |transport, waiting| {
         waiting.report_fenced(reason);
-        serve_calls(transport, settings.node, &record).await
+        serve_calls(transport, settings.node, &record, &trusted).await
     })?;
     let checked = |proposal| Configuration::new(proposal).map_err(during("invalid request from a peer"));
     (settings.genesis, settings.introduced) = (checked(readmission.genesis)?, Some(checked(readmission.introduced)?));
@@ -143,24 +161,28 @@ fn prepare_empty_store(settings: &Settings, record: &RecoveryRecord) -> io::Resu
     File::open(fenced)?.sync_all()
 }
 
-/// Tells callers that this node is fenced, until a survivor readmits it.
-async fn serve_calls(transport: &Transport, me: NodeId, record: &RecoveryRecord) -> Result<Readmission, FatalError> {
+/// Tells callers that this node is fenced, until one of the `trusted` nodes readmits it.
+async fn serve_calls(
+    transport: &Transport,
+    me: NodeId,
+    record: &RecoveryRecord,
+    trusted: &BTreeSet<NodeId>,
+) -> Result<Readmission, FatalError> {
     let mut calls = transport.accept_calls();
     while let Some(call) = calls.recv().await {
-        // U8: this node does not know which certificates are revoked, so it trusts only the survivors.
-        let is_survivor = record.survivors.contains(&call.from.identity.node);
+        let is_trusted = trusted.contains(&call.from.identity.node);
         let (response, readmission) = match serde_json::from_slice(&call.request) {
             Ok(CallRequest::Recovery(RecoveryCall::Record)) => (CallResponse::Recovery(RecoveryReply::Fenced), None),
             Ok(CallRequest::Recovery(RecoveryCall::FenceStatus)) => {
                 let status = FenceStatus {
                     recovery: record.id(),
-                    trusted: record.survivors.clone(),
+                    trusted: trusted.clone(),
                     command_format: storage::machine::FORMAT,
                 };
                 (CallResponse::Recovery(RecoveryReply::FenceStatus(status)), None)
             }
             Ok(CallRequest::Recovery(RecoveryCall::Readmit(readmission)))
-                if is_survivor && readmission.record.cluster_id == record.cluster_id =>
+                if is_trusted && readmission.record.cluster_id == record.cluster_id =>
             {
                 (CallResponse::Recovery(RecoveryReply::Done), Some(readmission))
             }

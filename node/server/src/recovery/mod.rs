@@ -6,12 +6,14 @@
 //! | `survivor`, `probe`, `replicas` | every survivor | probes the lost nodes, reports on journals, and writes to them |
 //! | `changes` | a replica of each keyspace | makes the ordinary changes after a recovery and in a rejoin |
 //! | `monitor` | every node | learns of recoveries that it has missed |
+//! | `addresses` | every node | confirms its own recovery, and tests the proof of a peer's |
 //! | `fenced` | a lost node that has returned | sets its data aside, and waits |
 //! | `rejoin`, `readmission` | the node that gets `synod recover --rejoin` | readmits nodes, and undoes the changes |
 //! | `space` | every survivor, and a node that rejoins | measures the disk space |
 //! | `fenced_data`, `fenced_reports` | every node | lists and deletes the data that was set aside, and polls for it |
 //! | `fenced_deletion` | the node that gets `synod recover --delete-fenced` | has the named nodes delete that data |
 
+mod addresses;
 mod changes;
 mod coordinator;
 mod error;

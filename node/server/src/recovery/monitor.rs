@@ -1,7 +1,7 @@
 //! R14: asks the peers for a recovery that this node has missed, or whose end it has missed.
 //!
-//! The peers are the members at their recorded addresses, which alone can confirm a recovery (R22), and the nodes that
-//! connect from elsewhere. The status reports a recovery that does not apply.
+//! The peers are the members at their recorded addresses (R22), and the nodes that connect from elsewhere, whose
+//! records need a proof (R23, R24). The status reports a recovery that does not apply.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use base::failure::{FatalError, during};
 use control::recovery::{
-    PeerRecordEffect, RecordRecipient, RecordSource, RecoveryPhase, RecoveryRecord, RejoinProgress,
+    PeerRecordEffect, ProofVerdict, RecordRecipient, RecordSource, RecoveryPhase, RecoveryProof, RecoveryRecord,
+    RejoinProgress,
 };
 use paxos::{Ballot, MemberId, Slot};
 use quorum::{Configuration, NodeId};
@@ -22,7 +23,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::warn;
 use transport::{PeerAddress, Transport};
 
-use super::fenced;
+use super::{addresses, fenced};
 use crate::calls;
 use crate::calls::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::cluster_logs::ClusterLogs;
@@ -31,6 +32,9 @@ use crate::recovery_state::RecoveryState;
 /// The minimum time between two rounds of calls, and the time between them while lost nodes have yet to rejoin.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const REJOIN_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The time between calls to a survivor whose address is not confirmed.
+const CONFIRMATION_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a starting node waits for the other regions before it serves, and how long if one has another generation.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -52,6 +56,17 @@ struct PeerRecord {
     record: Box<RecoveryRecord>,
     /// Whether the peer has responded at the query's address itself.
     is_direct: bool,
+    /// The proof in the record, if the survivors have not refuted it.
+    proof: Option<RecoveryProof>,
+}
+
+impl PeerRecord {
+    fn source<'q>(&self, query: &'q Query) -> RecordSource<'q> {
+        RecordSource {
+            node: query.node,
+            address: self.is_direct.then_some(query.address.as_str()),
+        }
+    }
 }
 
 /// Compares this node's record with those of its peers.
@@ -71,6 +86,24 @@ impl GenerationMonitor {
         tokio::select! {
             error = self.compare_with_peers() => error,
             never = self.watch_removals() => match never {},
+            never = self.confirm_recoveries() => match never {},
+        }
+    }
+
+    /// R23: every node does this, because the command may have been interrupted, or run by release 0.8.
+    async fn confirm_recoveries(&self) -> Infallible {
+        let mut changes = self.state.subscribe();
+        loop {
+            let phase = changes.borrow_and_update().record().map(|record| record.phase);
+            if let Some(cluster) = self.cluster() {
+                addresses::confirm_survivors(&self.state, &self.logs.caller, &cluster).await;
+            }
+
+            let interval = match phase {
+                Some(RecoveryPhase::Finished) => base::polling::scale(CONFIRMATION_INTERVAL),
+                _ => Duration::MAX,
+            };
+            let _ = timeout(interval, changes.changed()).await;
         }
     }
 
@@ -140,27 +173,64 @@ impl GenerationMonitor {
         };
 
         // A fenced node sends no record, so a node that was fenced by mistake stops no other.
-        match reply {
-            Ok(RecoveryReply::Record(Some(record))) => (query, Some(PeerRecord { record, is_direct })),
-            _ => (query, None),
+        let Ok(RecoveryReply::Record(Some(record))) = reply else {
+            return (query, None);
+        };
+        if record.cluster_id != self.logs.cluster_id.0 {
+            return (query, None);
+        }
+
+        let mut received = PeerRecord {
+            record,
+            is_direct,
+            proof: None,
+        };
+        match self.test_proof(&received.record, received.source(&query)).await {
+            Ok(proof) => received.proof = proof,
+            Err(error) => warn!(%error, "failed to check a peer's recovery"),
+        }
+        (query, Some(received))
+    }
+
+    /// R24: returns the proof in a record that needs one, if it holds.
+    async fn test_proof(
+        &self,
+        peer: &RecoveryRecord,
+        source: RecordSource<'_>,
+    ) -> Result<Option<RecoveryProof>, FatalError> {
+        let Some(cluster) = self.cluster() else {
+            return Ok(None);
+        };
+        let proof = {
+            let (guard, own) = (self.state.lock().await, self.state.record());
+            let recipient = self.describe_recipient(&cluster, own.as_ref())?;
+            let proof = recipient.find_proof(peer, source.node, guard.refuted());
+            proof.filter(|_| !recipient.accepts(peer, source))
+        };
+        let Some(proof) = proof else {
+            return Ok(None);
+        };
+
+        match addresses::test_proof(&self.logs, &proof).await {
+            ProofVerdict::Holds => Ok(Some(proof)),
+            ProofVerdict::Pending => Ok(None),
+            ProofVerdict::Refuted => {
+                let stored = self.state.lock().await.refute(proof.recovery);
+                stored.map(|()| None).map_err(during("cannot store its refutation"))
+            }
         }
     }
 
     /// Acts on a peer's record. Fails if this node is fenced, but cannot restart as such.
     async fn apply(&self, query: &Query, received: PeerRecord) -> Result<(), FatalError> {
-        let record = *received.record;
-        let is_own_cluster = record.cluster_id == self.logs.cluster_id.0;
-        let Some(cluster) = self.cluster().filter(|_| is_own_cluster) else {
+        let Some(cluster) = self.cluster() else {
             return Ok(());
         };
-        let source = RecordSource {
-            node: query.node,
-            address: received.is_direct.then_some(query.address.as_str()),
-        };
+        let (source, record) = (received.source(query), *received.record);
 
-        match self.compare(&cluster, source, &record).await {
+        match self.compare(&cluster, source, &record, received.proof).await {
             Ok(Some(PeerRecordEffect::Continue)) => self.state.foreign.forget(record.id()),
-            Ok(Some(PeerRecordEffect::Fenced)) => return Err(fenced::enter(&self.settings, record)),
+            Ok(Some(PeerRecordEffect::Fenced)) => return Err(fenced::enter(&self.settings, record, source.node)),
             Ok(None | Some(PeerRecordEffect::Diverged)) => {
                 // An unfinished attempt decides nothing.
                 if let Some(address) = source.address.filter(|_| record.phase > RecoveryPhase::Installing) {
@@ -250,21 +320,31 @@ impl GenerationMonitor {
         cluster: &Configuration,
         source: RecordSource<'_>,
         peer: &RecoveryRecord,
+        tested: Option<RecoveryProof>,
     ) -> Result<Option<PeerRecordEffect>, FatalError> {
-        let (guard, is_empty) = (self.state.lock().await, self.is_disk_empty()?);
-        let own = self.state.record();
-        let recipient = RecordRecipient {
-            disk: self.me,
-            is_empty,
-            cluster,
-            record: own.as_ref(),
-        };
-        if !recipient.accepts(peer, source) {
+        let (guard, own) = (self.state.lock().await, self.state.record());
+        let recipient = self.describe_recipient(cluster, own.as_ref())?;
+        // This side may have moved or replaced a survivor during the test.
+        let is_proved = tested.is_some() && tested == recipient.find_proof(peer, source.node, guard.refuted());
+        if !is_proved && !recipient.accepts(peer, source) {
             return Ok(None);
         }
 
-        let effect = guard.update(|participant| participant.on_peer_record(peer, self.me, is_empty));
+        let effect = guard.update(|participant| participant.on_peer_record(peer, self.me, recipient.is_empty));
         effect.map(Some).map_err(during("cannot store the record"))
+    }
+
+    fn describe_recipient<'r>(
+        &self,
+        cluster: &'r Configuration,
+        record: Option<&'r RecoveryRecord>,
+    ) -> Result<RecordRecipient<'r>, FatalError> {
+        Ok(RecordRecipient {
+            disk: self.me,
+            is_empty: self.is_disk_empty()?,
+            cluster,
+            record,
+        })
     }
 
     /// Returns whether this node has never taken part in `default`, and so in no other log either (S3).

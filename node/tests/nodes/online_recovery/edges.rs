@@ -1,13 +1,11 @@
 //! Nodes that join after a recovery, nodes that it leaves behind, and the commands around them.
 
-use std::path::{Path, PathBuf};
-
 use super::*;
 use crate::support::admin::issue_certificate;
 use crate::support::free_port;
 
 /// Adds a learner with the next number, and waits until it has caught up. `options` select the side.
-async fn add_node(cluster: &mut Cluster, options: &str) {
+pub(super) async fn add_node(cluster: &mut Cluster, options: &str) {
     let index = cluster.members.len();
     let node = index as u64 + 1;
     let address = cluster.add_joining_node(node);
@@ -19,20 +17,6 @@ async fn add_node(cluster: &mut Cluster, options: &str) {
     cluster.members[index].join(&document);
     let has_joined = |status: &status::NodeStatus| status.is_current() && !status.is_joining();
     cluster.await_status(index, "it has joined", has_joined).await;
-}
-
-/// Copies the data directory of a stopped node, and returns the path of the copy.
-fn copy_data(cluster: &Cluster, index: usize) -> PathBuf {
-    let (data, copy) = (cluster.members[index].data(), cluster.directory.path().join("copy"));
-    let copied = std::process::Command::new("cp").arg("-a").arg(data).arg(&copy).status();
-    assert!(copied.expect("cp runs").success());
-    copy
-}
-
-fn replace_data(cluster: &Cluster, index: usize, copy: &Path) {
-    let data = cluster.members[index].data();
-    std::fs::remove_dir_all(&data).expect("it was there");
-    std::fs::rename(copy, &data).expect("it was copied");
 }
 
 /// Recovers node 3 without `dc1`, and adds node 4 on that side.
@@ -48,7 +32,7 @@ async fn recover_and_add_node() -> Cluster {
 
 /// Waits until the verdict of each of these nodes reports a split brain with this `cause`. `synod status` cannot tell
 /// the nodes apart here: it finds both sides, and shows the verdict of either.
-async fn await_split_brain(cluster: &Cluster, indexes: &[usize], cause: &str) {
+pub(super) async fn await_split_brain(cluster: &Cluster, indexes: &[usize], cause: &str) {
     for index in indexes {
         let is_reported = async || {
             let verdict = cluster.members[*index].get("/v1/verdict").await;
@@ -56,22 +40,6 @@ async fn await_split_brain(cluster: &Cluster, indexes: &[usize], cause: &str) {
         };
         cluster.until("the verdict reports a split brain", is_reported).await;
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_member_fences_nobody_and_both_sides_report_the_split_brain() {
-    let mut cluster = recover_and_add_node().await;
-    cluster.members[2].kill();
-    cluster.members[..2].iter_mut().for_each(|member| member.start(false));
-    await_split_brain(&cluster, &[0, 1], "node 4 at").await;
-    await_split_brain(&cluster, &[3], "is not fenced").await;
-    put_with_retry(&cluster, cluster.members[0].clients, put("k", "original")).await;
-
-    cluster.members[2].start(false);
-    await_fenced(&cluster, 0).await;
-    await_fenced(&cluster, 1).await;
-    run(&cluster, "recover --rejoin dc1 --yes --wait 60s").await;
-    assert_eq!(get_with_retry(&cluster, cluster.members[0].clients, "k").await, "v");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -146,33 +114,6 @@ async fn an_old_disk_of_a_repeated_and_abandoned_recovery_fences_nobody() {
         cluster.until("the record is ignored", has_ignored).await;
     }
     put_with_retry(&cluster, original, put("k", "later")).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_recovery_on_a_copy_of_a_disk_fences_nobody() {
-    let mut cluster = Cluster::prepare_in_regions(&TWO_SITES[..3], "majority");
-    cluster.bootstrap().await;
-    put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
-    cluster.members.iter_mut().for_each(|member| member.kill());
-    let original = copy_data(&cluster, 2);
-    cluster.members[2].start(false);
-    cluster.await_status(2, "it runs", |_| true).await;
-    recover(&cluster, "--lost dc1 --yes --accept-risk lost-writes").await;
-    add_node(&mut cluster, "").await;
-
-    cluster.members[2..].iter_mut().for_each(|member| member.kill());
-    replace_data(&cluster, 2, &original);
-    cluster.members[..3].iter_mut().for_each(|member| member.start(false));
-    for member in &cluster.members[..3] {
-        put_with_retry(&cluster, member.clients, put("k", "original")).await;
-    }
-
-    cluster.members[3].start(false);
-    for member in &cluster.members[..3] {
-        let has_ignored = async || member.read_log().contains("ignoring a peer's recovery").then_some(());
-        cluster.until("the record is ignored", has_ignored).await;
-    }
-    put_with_retry(&cluster, cluster.members[0].clients, put("k", "later")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -80,6 +80,7 @@ impl Cluster {
         self.schedule_outage(self.plan.tuning.election_timeout / 2, OutageEvent::Handshake);
         let all = NodeSet::first(self.nodes.len() as u8);
         let (from, to) = (self.outage.pick(all), self.outage.pick(all));
+        self.confirm_survivors(from);
         // A sealed node asks its peers for the release.
         if self.are_connected(from, to) && (!self.accepts(from, to) || self.outage.sealed.contains(to.0)) {
             self.pass_record(from, to)?;
@@ -118,28 +119,35 @@ impl Cluster {
         self.halt(to)
     }
 
-    /// R14, R22: returns what a node concludes from a record, or `None` if it ignores it.
-    pub(super) fn deliver_record(
+    /// R14, R22 to R24: returns what a node concludes from a record, or `None` if it ignores it.
+    fn deliver_record(
         &mut self,
         record: &RecoveryRecord,
         source: RecordSource,
         to: NodeIndex,
     ) -> Option<PeerRecordEffect> {
-        let disk = self.member(to);
-        let recipient = RecordRecipient {
-            disk,
-            is_empty: false,
-            cluster: self.configuration_at(to),
-            record: self.outage.participants[to.index()].record(),
-        };
-        if !recipient.accepts(record, source) {
+        let reachable = hosts(NodeSet::first(self.nodes.len() as u8))
+            .filter(|host| self.responds(*host) && self.are_connected(to, *host))
+            .map(|host| host.0)
+            .collect();
+        if !self.recipient(to).accepts(record, source) && !self.trusts_proof(to, record, source.node, reachable) {
             return None;
         }
+        let disk = self.member(to);
         Some(self.outage.participants[to.index()].on_peer_record(record, disk, false))
     }
 
+    pub(super) fn recipient(&self, host: NodeIndex) -> RecordRecipient<'_> {
+        RecordRecipient {
+            disk: self.member(host),
+            is_empty: false,
+            cluster: self.configuration_at(host),
+            record: self.outage.participants[host.index()].record(),
+        }
+    }
+
     /// Returns the newest configuration that a node knows. A sealed node has no core, so the ledger stands in for it.
-    fn configuration_at(&self, host: NodeIndex) -> &Configuration {
+    pub(super) fn configuration_at(&self, host: NodeIndex) -> &Configuration {
         self.known_configuration(host).unwrap_or(self.oracle.ledger().newest())
     }
 }

@@ -1,10 +1,11 @@
-//! Runs that lose a quorum, and recover from that with the procedure of [`control::recovery`] (R11 to R22).
+//! Runs that lose a quorum, and recover from that with the procedure of [`control::recovery`] (R11 to R24).
 //!
 //! | module | content |
 //! |---|---|
 //! | [`commands`] | the administrator, who repeats the command, and the executor of each coordinator |
 //! | [`survivors`] | the executor of each participant |
 //! | [`fence`] | the partition, and the handshakes between generations |
+//! | [`proof`] | the confirmation of a recovery, with which a new member fences |
 //! | [`rehearsal`] | a recovery on a copy of a disk, before the outage |
 //! | [`verdict`] | compares the recovered log with the ledger, which then follows it |
 //! | [`revisions`] | compares the revisions of all histories |
@@ -14,6 +15,7 @@
 mod commands;
 mod fence;
 mod offline;
+mod proof;
 mod rehearsal;
 mod rejoin;
 mod revisions;

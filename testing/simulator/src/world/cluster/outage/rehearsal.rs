@@ -1,18 +1,21 @@
-//! R22: an administrator recovers a copy of one disk at another address, and the copy then reaches the cluster.
+//! R22 to R24: an administrator recovers a copy of one disk, and the copy or a new member then reaches the cluster.
 
 use std::collections::BTreeMap;
 
-use control::recovery::{Coordinator, NodeReport, RecordSource, RecoveryOrder, RecoveryPhase, RecoveryRecord, Step};
-use quorum::NodeSet;
+use control::recovery::{
+    Coordinator, NodeReport, Participant, RecordSource, RecoveryOrder, RecoveryPhase, RecoveryRecord, Step,
+};
+use quorum::{Member, NodeSet};
 
 use super::commands::node_ids;
+use super::proof::NEW_MEMBER;
 use super::{LOG, hosts};
 use crate::node_index::NodeIndex;
 use crate::verification::checker::{CheckResult, ensure};
 use crate::verification::coverage::CoveragePoint;
 use crate::world::cluster::Cluster;
 
-/// The address at which the copy runs.
+/// The address from which the copy's side connects.
 const COPY_ADDRESS: &str = "copy:7400";
 
 impl Cluster {
@@ -24,18 +27,40 @@ impl Cluster {
             return Ok(());
         };
 
-        let source = RecordSource {
-            node: copied.node(),
-            address: Some(COPY_ADDRESS),
+        let Some(original) = self.configuration_at(copied).member(copied.node()).cloned() else {
+            return Ok(());
         };
-        for host in hosts(running.minus(copied.set())) {
-            let effect = self.deliver_record(&record, source, host);
-            ensure!(
-                effect.is_none(),
-                RecoveryFence,
-                "{host} concludes {effect:?} from a recovery on a copy of {copied}"
-            );
-            self.tally.coverage.hit(CoveragePoint::RehearsalIgnored);
+        let moved = Member {
+            address: COPY_ADDRESS.to_owned(),
+            ..original.clone()
+        };
+
+        // In the cluster's network, the original responds at the recorded address, until the copy records its own.
+        let own = self.outage.participants[copied.index()].record();
+        let beside = confirmed(&confirmed(&record, &original, own), &moved, Some(&record));
+        // In another network, that address leads to the copy.
+        let apart = confirmed(&record, &original, Some(&record));
+
+        let others = running.minus(copied.set());
+        for (record, sender, reachable) in [
+            (&beside, copied.node(), others),
+            (&beside, NEW_MEMBER, others),
+            (&apart, copied.node(), others),
+            (&apart, NEW_MEMBER, running),
+        ] {
+            let source = RecordSource {
+                node: sender,
+                address: Some(COPY_ADDRESS),
+            };
+            for host in hosts(reachable) {
+                ensure!(
+                    !self.recipient(host).accepts(record, source)
+                        && !self.trusts_proof(host, record, sender, reachable),
+                    RecoveryFence,
+                    "{host} acts on a recovery on a copy of {copied}, which node {sender} has sent"
+                );
+                self.tally.coverage.hit(CoveragePoint::RehearsalIgnored);
+            }
         }
         Ok(())
     }
@@ -70,4 +95,11 @@ impl Cluster {
             _ => None,
         }
     }
+}
+
+/// Returns the record after its survivor has sent `response` from this member's address.
+fn confirmed(record: &RecoveryRecord, survivor: &Member, response: Option<&RecoveryRecord>) -> RecoveryRecord {
+    let mut participant = Participant::new(Some(record.clone()));
+    participant.confirm(record.id(), survivor, response);
+    participant.record().expect("a participant keeps its record").clone()
 }

@@ -35,6 +35,7 @@ impl Cluster {
             return Ok(false);
         };
         self.check_offline_recovery(&record)?;
+        self.check_proof(survivor)?;
         let returning: NodeSet = hosts(std::mem::take(&mut self.outage.lost))
             .filter(|host| self.oracle.ledger().is_in_newest(*host))
             .map(|host| host.0)
