@@ -153,6 +153,12 @@ paxos::mutants! {
     AbandonedRecoveryApplies = "abandoned-recovery-applies", "R14";
     /// A node acts on a recovery that no member has confirmed at its recorded address.
     CopiedDiskFences = "copied-disk-fences", "R22";
+    /// A survivor's address is confirmed although the node that responds there lacks the recovery.
+    AnyResponseConfirms = "any-response-confirms", "R23";
+    /// A node acts on a recovery only if a member has responded with it at its recorded address.
+    ProofIgnored = "proof-ignored", "R23";
+    /// A proof fences although a survivor responds without the recovery.
+    RefutedProofFences = "refuted-proof-fences", "R24";
     /// A repeated recovery does not inherit the possible loss of an unfinished one.
     RecoveryForgetsLoss = "recovery-forgets-loss", "R15";
     /// A repeated rejoin restores the earlier quorum system again.

@@ -382,6 +382,7 @@ fn describe_entry(name: &str) -> &'static str {
         "DELETIONS" => "how long the node has known of each deleted keyspace",
         "drill.json" => "the last successful restore drill",
         "recovery.json" => "the last disaster recovery, and the IDs of all earlier ones",
+        "refuted-recoveries.json" => "the disaster recoveries that have run on copies of disks",
         "fenced" => "the data that disaster recoveries have excluded",
         _ if name.starts_with("backup-mount-") => "the file system on which the backup directory was last mounted",
         _ if name.starts_with("state") => {

@@ -35,6 +35,9 @@ pub struct RecoverResponse {
     pub id: Option<String>,
     /// Whether this request has changed the cluster, or would change it.
     pub changed: bool,
+    /// Whether no survivor has responded at its recorded address, so that other members cannot fence the lost nodes.
+    #[serde(default)]
+    pub unconfirmed: bool,
     /// The names of the lost nodes.
     pub lost: Vec<String>,
     /// Those of them that no recovery has fenced or would fence, so that they need no rejoin.

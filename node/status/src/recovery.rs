@@ -122,9 +122,9 @@ impl NodeStatus {
             ))
         } else if let Some(member) = unfenced {
             Some(format!(
-                "WARNING: {} runs, and is not fenced {SPLIT_BRAIN}. Stop one side: that node reaches no member of \
-                 this side at the address that it knows, was recovered separately, has removed or replaced the \
-                 survivors, or needs an upgrade",
+                "WARNING: {} runs, and is not fenced {SPLIT_BRAIN}. Stop one side: that node cannot tell this side \
+                 from a copy, was recovered separately, has removed or replaced the survivors, or needs an upgrade. \
+                 See docs/reference/behaviour/recovery.md#split-brain",
                 member.name
             ))
         } else if lacks_quorum && verdict.down.iter().any(|name| !excluded.contains(name)) {

@@ -34,7 +34,7 @@ impl RecoveryPlan {
     pub(super) fn is_needed_by(mutant: Mutant) -> bool {
         matches!(
             mutant.rule(),
-            "R13" | "R14" | "R15" | "R16" | "R17" | "R18" | "R20" | "R21" | "R22"
+            "R13" | "R14" | "R15" | "R16" | "R17" | "R18" | "R20" | "R21" | "R22" | "R23" | "R24"
         ) || matches!(
             mutant,
             Mutant::Control(

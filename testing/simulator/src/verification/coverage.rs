@@ -390,6 +390,8 @@ counted! {
         LostNodeFenced = "a running lost node was fenced",
         /// A node ignored a recovery on a copy of a disk.
         RehearsalIgnored = "a recovery on a copy of a disk was ignored",
+        /// A lost node would have been fenced by a member that it does not know.
+        ProofHeld = "a new member proved a recovery to a lost node",
         /// A surviving leader was asked to demote the lost nodes.
         LostNodesDemoted = "a surviving leader was asked to demote the lost nodes",
         /// The lost nodes rejoined.

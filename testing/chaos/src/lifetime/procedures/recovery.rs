@@ -194,7 +194,7 @@ impl Lifetime {
     /// Takes one lost region back, or all of them, or removes the lost nodes for good.
     pub(in crate::lifetime) async fn rejoin(&mut self) -> DrillResult<bool> {
         let mut nodes = Vec::from_iter(self.intent.lost.iter().copied());
-        // R22: only a member at the address that they know can fence them.
+        // R22: a node of the last release is fenced only by a member at the address that it knows.
         let is_in_place =
             |node: &u64| self.intent.survivor_addresses.get(node) == Some(&self.intent.members[node].address);
         if !self.intent.present().iter().any(is_in_place) {

@@ -171,5 +171,26 @@ pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
             outcome: "An exercise on a copy of one disk stops the original cluster.",
             expected: Killed(RecoveryFence),
         },
+        CatalogueEntry {
+            name: "any-response-confirms",
+            title: "A copy that its original confirms",
+            change: "A survivor's address is confirmed although the node that responds there lacks the recovery.",
+            outcome: "An exercise at another address gets a proof, and stops the cluster when the original is down.",
+            expected: Killed(RecoveryFence),
+        },
+        CatalogueEntry {
+            name: "proof-ignored",
+            title: "A fence that leaves with the survivors",
+            change: "A node acts on a recovery only if a member has responded with it at its recorded address.",
+            outcome: "Lost nodes that return after the survivors were replaced go on acknowledging writes.",
+            expected: Killed(RecoveryFence),
+        },
+        CatalogueEntry {
+            name: "refuted-proof-fences",
+            title: "A proof from another network",
+            change: "A proof fences although a survivor responds without the recovery.",
+            outcome: "An exercise in which the recorded address leads to the copy stops the original cluster.",
+            expected: Killed(RecoveryFence),
+        },
     ],
 };
