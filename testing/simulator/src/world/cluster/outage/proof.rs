@@ -61,6 +61,11 @@ impl Cluster {
 
     /// Checks that a new member can replace `survivor` in fencing the lost nodes, once all survivors are retired.
     pub(super) fn check_proof(&mut self, survivor: NodeIndex) -> CheckResult {
+        // Nobody calls a survivor that has left the cluster.
+        if !self.responds(survivor) || self.configuration_at(survivor).member(survivor.node()).is_none() {
+            return Ok(());
+        }
+
         self.confirm_survivors(survivor);
         let Some(record) = self.outage.participants[survivor.index()].record().cloned() else {
             return Ok(());
