@@ -49,6 +49,8 @@ pub(super) struct Client {
     /// Set if the store is a directory.
     pub(super) mount: Option<Arc<MountCheck>>,
     pub(super) retry: OutageRetry,
+    /// How often a failed request is repeated at once.
+    pub(super) max_retries: usize,
     /// The credentials, which no error may repeat.
     pub(super) secrets: Vec<String>,
 }
@@ -60,6 +62,7 @@ impl Client {
             multipart: None,
             mount: None,
             retry: OutageRetry::default(),
+            max_retries: DEFAULT_RETRIES,
             secrets: Vec::new(),
         }
     }
@@ -113,6 +116,7 @@ pub(super) fn create(url: &BucketUrl, options: &BucketOptions) -> Result<Client,
     }
     Ok(Client {
         retry: OutageRetry::new(options.outage),
+        max_retries: options.max_retries.unwrap_or(DEFAULT_RETRIES),
         secrets: variables.secrets(),
         ..store.map_err(|error| misconfigured(root_cause(&error)))?
     })
@@ -167,7 +171,8 @@ fn build(
             Client::with_upload_ids(builder.with_bucket_name(&url.bucket).build()?)
         }
         Provider::Google => {
-            let builder = GoogleCloudStorageBuilder::new();
+            // The library repeats no deletion that fails inside a batch, and not every server has batches.
+            let builder = GoogleCloudStorageBuilder::new().with_disable_bulk_delete(true);
             let builder = builder
                 .with_client_options(client)
                 .with_retry(retry)

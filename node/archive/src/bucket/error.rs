@@ -98,7 +98,7 @@ impl BucketError {
     pub(super) fn of_request(url: String, error: &object_store::Error, secrets: &[String]) -> BucketError {
         // The library's type for responses is private, so the status is available only as text.
         let text = error.to_string();
-        if let Some((status, code)) = status_and_code(&text) {
+        if let Some((status, code)) = status_and_code(&text).or_else(|| Some((batch_status(&text)?, ""))) {
             let mut cause = format!("the server responded with {status} {code}")
                 .trim_end()
                 .to_owned();
@@ -142,6 +142,12 @@ fn status_and_code(text: &str) -> Option<(u16, &str)> {
     let code = text.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<'));
     let is_word = |code: &&str| code.len() <= 64 && code.bytes().all(|byte| byte.is_ascii_alphanumeric());
     Some((status, code.map(|(code, _)| code).filter(is_word).unwrap_or_default()))
+}
+
+/// Extracts the HTTP status of a deletion that has failed inside a batch, whose own status is that of a success.
+pub(super) fn batch_status(text: &str) -> Option<u16> {
+    let (_, failure) = text.split_once("Bulk delete request failed")?;
+    failure.rsplit_once("(code: ")?.1.get(..3)?.parse().ok()
 }
 
 /// Extracts the first line of the server's explanation from a body in XML, JSON or plain text.

@@ -2,6 +2,7 @@
 
 mod client;
 mod connector;
+mod delete;
 mod download;
 mod error;
 mod local_listing;
@@ -25,7 +26,7 @@ use backup::encryption::{Encryptor, Identities};
 use bytes::Bytes;
 use futures_util::{TryFutureExt, TryStreamExt};
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, PutPayload};
+use object_store::{ObjectStore, PutPayload};
 use settings::recipients::Recipients;
 
 pub use client::BucketOptions;
@@ -167,15 +168,6 @@ impl Bucket {
     #[must_use]
     pub fn upload(&self, key: &str) -> Upload {
         Upload::new(self.clone(), key)
-    }
-
-    /// Deletes an object, if it exists.
-    pub async fn delete(&self, key: &str) -> Result<(), BucketError> {
-        let path = self.path(key)?;
-        match self.request(key, 0, self.client.store.delete(&path)).await {
-            Err(error) if error.kind == BucketErrorKind::NotFound => Ok(()),
-            deleted => deleted,
-        }
     }
 
     /// Returns the names of the directories in `directory`.

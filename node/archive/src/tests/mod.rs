@@ -1,5 +1,6 @@
 //! Tests of whole archives.
 
+pub(crate) mod deletions;
 mod drill;
 mod encryption;
 mod golden;
