@@ -19,7 +19,7 @@ pub struct Damage {
 impl Damage {
     /// Lists the records, and takes the damaged objects out of `timeline`.
     pub async fn exclude(history: &History, timeline: &mut Timeline) -> Result<Damage, BucketError> {
-        let directory = format!("{}/sizes", history.id());
+        let directory = format!("{}/sizes", history.directory());
         let listed = history
             .bucket()
             .list(&directory, "", |name| Some(name.to_owned()))
@@ -69,7 +69,7 @@ impl Damage {
     #[must_use]
     pub fn marker_key(history: &History, key: &str) -> String {
         let name = key.rsplit('/').next().unwrap_or(key);
-        format!("{}/sizes/{name}.damaged", history.id())
+        format!("{}/sizes/{name}.damaged", history.directory())
     }
 }
 

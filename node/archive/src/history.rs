@@ -8,18 +8,33 @@ use crate::{
     Bucket, BucketError, Content, HistoryId, Import, Point, Segment, SegmentName, StoredObject, Timeline, Upload,
 };
 
-/// The directory of one keyspace in an archive.
+/// The objects of one keyspace in an archive.
 #[derive(Clone)]
 pub struct History {
     bucket: Bucket,
     id: HistoryId,
+    directory: HistoryId,
 }
 
 impl History {
-    /// Returns the history with this ID, which need not exist yet.
+    /// Returns the history in the directory with this ID, which need not exist yet. After a recovery, only
+    /// [`History::locate`] finds the objects.
     #[must_use]
     pub fn new(bucket: Bucket, id: HistoryId) -> History {
-        History { bucket, id }
+        let directory = id.clone();
+        History { bucket, id, directory }
+    }
+
+    /// Returns this history with its objects in the directory of another cluster ID.
+    #[must_use]
+    pub fn stored_under(mut self, cluster_id: u64) -> History {
+        self.directory.cluster_id = cluster_id;
+        self
+    }
+
+    /// Returns the same history in another bucket.
+    pub(crate) fn in_bucket(&self, bucket: Bucket) -> History {
+        History { bucket, ..self.clone() }
     }
 
     /// Lists the histories of all clusters, ordered by their IDs.
@@ -27,17 +42,25 @@ impl History {
         let mut histories = Vec::new();
         // Other clusters at a previous URL have nothing to do with this archive.
         let own = bucket.without_previous();
-        for directory in own.as_ref().unwrap_or(bucket).list_directories("").await? {
-            if let Some((cluster, cluster_id)) = HistoryId::parse_directory_name(&directory) {
-                histories.extend(History::list_cluster(bucket, cluster, cluster_id).await?);
+        let directories = own.as_ref().unwrap_or(bucket).list_directories("").await?;
+        for directory in &directories {
+            let Some((cluster, cluster_id)) = HistoryId::parse_directory_name(directory) else {
+                continue;
+            };
+            for id in History::list_cluster(bucket, cluster, cluster_id).await? {
+                // A history can only continue the directory of another cluster ID.
+                histories.push(match directories.len() {
+                    1 => History::new(bucket.clone(), id),
+                    _ => History::locate(bucket.clone(), id).await?,
+                });
             }
         }
         histories.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(histories)
     }
 
-    /// Lists the histories of one cluster.
-    pub async fn list_cluster(bucket: &Bucket, cluster: &str, cluster_id: u64) -> Result<Vec<History>, BucketError> {
+    /// Lists the IDs of one cluster's histories.
+    pub async fn list_cluster(bucket: &Bucket, cluster: &str, cluster_id: u64) -> Result<Vec<HistoryId>, BucketError> {
         let directory = HistoryId::directory_name(cluster, cluster_id);
         let names = bucket.list_directories(&directory).await?;
         let keyspaces = names.iter().filter_map(|name| HistoryId::parse_directory_name(name));
@@ -47,13 +70,20 @@ impl History {
             keyspace: keyspace.to_owned(),
             id,
         });
-        Ok(ids.map(|id| History::new(bucket.clone(), id)).collect())
+        Ok(ids.collect())
     }
 
     /// Returns the ID.
     #[must_use]
     pub fn id(&self) -> &HistoryId {
         &self.id
+    }
+
+    /// Returns the ID that is in the keys and contents of the objects. H16: it is an earlier one of a keyspace that has
+    /// lost nothing in a recovery.
+    #[must_use]
+    pub fn directory(&self) -> &HistoryId {
+        &self.directory
     }
 
     /// Returns the bucket.
@@ -65,19 +95,19 @@ impl History {
     /// Returns the key of a base.
     #[must_use]
     pub fn base_key(&self, point: Point) -> String {
-        format!("{}/bases/{}", self.id, point.base_name())
+        format!("{}/bases/{}", self.directory, point.base_name())
     }
 
     /// Returns the key of the object that records the size of a base, without the number of bytes at its end.
     #[must_use]
     pub fn base_size_prefix(&self, point: Point) -> String {
-        format!("{}/sizes/{}-", self.id, point.encode())
+        format!("{}/sizes/{}-", self.directory, point.encode())
     }
 
     /// Returns the key of a segment.
     #[must_use]
     pub fn segment_key(&self, name: SegmentName) -> String {
-        format!("{}/log/{}", self.id, name.file_name())
+        format!("{}/log/{}", self.directory, name.file_name())
     }
 
     /// Writes a segment. Returns `false` if an unusable object has its name, and could not be replaced.
@@ -96,7 +126,7 @@ impl History {
             Ok(Content::Readable(stored)) if is_encrypted(&stored) => {
                 self.matches_checksum(&key, crc32c::crc32c(&stored)).await? == Some(true)
             }
-            Ok(Content::Readable(stored)) => Segment::decode(&self.id, name, &stored).is_ok(),
+            Ok(Content::Readable(stored)) => Segment::decode(&self.directory, name, &stored).is_ok(),
             Ok(Content::Cold | Content::Refused) => false,
             Ok(Content::Missing) | Err(_) => return Err(error),
         })
@@ -112,7 +142,7 @@ impl History {
     pub async fn put_import(&self, import: Import) -> Result<(), BucketError> {
         if let Some(name) = import.marker_name() {
             self.bucket
-                .create(&format!("{}/bases/{name}", self.id), Bytes::new())
+                .create(&format!("{}/bases/{name}", self.directory), Bytes::new())
                 .await?;
         }
         Ok(())
@@ -126,7 +156,11 @@ impl History {
     async fn timeline_without_segments(&self) -> Result<Timeline, BucketError> {
         let parse = |name: &str| Some((Point::parse_base_name(name), Import::parse_marker_name(name)));
         let mut timeline = Timeline::default();
-        for object in self.bucket.list(&format!("{}/bases", self.id), "", parse).await? {
+        for object in self
+            .bucket
+            .list(&format!("{}/bases", self.directory), "", parse)
+            .await?
+        {
             let ((base, import), bytes) = (object.name, object.bytes);
             timeline.bases.extend(base.map(|name| StoredObject { name, bytes }));
             timeline.import = timeline.import.max(import.unwrap_or_default());
@@ -137,7 +171,7 @@ impl History {
 
     /// Lists the segments that end after `slot`, ordered by their first slots.
     pub async fn segments_after(&self, slot: Slot) -> Result<Vec<StoredObject<SegmentName>>, BucketError> {
-        let (directory, offset) = (format!("{}/log", self.id), SegmentName::listing_offset(slot));
+        let (directory, offset) = (format!("{}/log", self.directory), SegmentName::listing_offset(slot));
         let mut segments = self.bucket.list(&directory, &offset, SegmentName::parse).await?;
         segments.sort_by_key(|segment| segment.name);
         Ok(segments)

@@ -12,6 +12,7 @@
 //! | `content` | telling an unreadable object from an unreadable store |
 //! | `records` | checksums, and the markers of forks and of clock skew |
 //! | `lineage` | which history was continued after a recovery |
+//! | `continuation` | the directory of a keyspace that has lost nothing in a recovery |
 //! | `damage` | the records that identify damaged objects |
 //! | `timeline` | what can be restored, computed from the names of objects |
 //! | `restore` | replays a history into a backup file, and verifies it |
@@ -20,6 +21,7 @@
 
 mod bucket;
 mod content;
+mod continuation;
 mod damage;
 mod descriptors;
 mod format;

@@ -19,7 +19,7 @@ impl History {
     }
 
     fn fork_key(&self) -> String {
-        format!("{}/chain/forked", self.id())
+        format!("{}/chain/forked", self.directory())
     }
 
     /// Records that a recovery with possible loss has left the history with this cluster ID, and continues here.
@@ -36,7 +36,7 @@ impl History {
     }
 
     fn replacement_key(&self, cluster_id: u64) -> String {
-        format!("{}/chain/replaces-{cluster_id:016x}", self.id())
+        format!("{}/replaces-{cluster_id:016x}", self.chain_directory())
     }
 
     /// Records that the objects up to `end` may belong to another history, so that nobody fills the gap after them.
@@ -53,7 +53,7 @@ impl History {
     }
 
     fn unproven_key(&self, end: Slot) -> String {
-        format!("{}/sizes/{:020}.unproven", self.id(), end.0)
+        format!("{}/sizes/{:020}.unproven", self.directory(), end.0)
     }
 
     /// Records that the entries between `after` and the next base are to be uploaded, because the URL has changed.
@@ -67,14 +67,17 @@ impl History {
     /// Lists the slots for which [`History::record_backfill`] was called.
     pub async fn list_backfills(&self) -> Result<Vec<Slot>, BucketError> {
         let parse = |name: &str| name.strip_suffix(".backfill")?.parse().ok().map(Slot);
-        let records = self.bucket().list(&format!("{}/bases", self.id()), "", parse).await?;
+        let records = self
+            .bucket()
+            .list(&format!("{}/bases", self.directory()), "", parse)
+            .await?;
         Ok(records.into_iter().map(|record| record.name).collect())
     }
 
     /// Returns the key of such a record.
     #[must_use]
     pub fn backfill_key(&self, after: Slot) -> String {
-        format!("{}/bases/{:020}.backfill", self.id(), after.0)
+        format!("{}/bases/{:020}.backfill", self.directory(), after.0)
     }
 
     /// Reads the store's clock, which it reveals only in the time of an object. The caller's `slot` and `time` give each
@@ -86,14 +89,14 @@ impl History {
     }
 
     pub(crate) fn probe_key(&self, slot: Slot, time: Timestamp) -> String {
-        format!("{}/clocks/{:020}-{}.probe", self.id(), slot.0, time.0)
+        format!("{}/clocks/{:020}-{}.probe", self.directory(), slot.0, time.0)
     }
 
     /// Records that the times of `slots` are from a clock that other clocks contradict.
     pub async fn record_clock_skew(&self, slots: RangeInclusive<Slot>) -> Result<(), BucketError> {
         let key = format!(
             "{}/clocks/{:020}-{:020}.skew",
-            self.id(),
+            self.directory(),
             slots.end().0,
             slots.start().0
         );
@@ -103,7 +106,10 @@ impl History {
     /// Returns whether [`History::record_clock_skew`] was called for any of `slots`.
     pub(crate) async fn has_clock_skew(&self, slots: RangeInclusive<Slot>) -> Result<bool, BucketError> {
         let parse_first = |name: &str| name.strip_suffix(".skew")?.split_once('-')?.1.parse().ok().map(Slot);
-        let (directory, offset) = (format!("{}/clocks", self.id()), format!("{:020}", slots.start().0));
+        let (directory, offset) = (
+            format!("{}/clocks", self.directory()),
+            format!("{:020}", slots.start().0),
+        );
         let records = self.bucket().list(&directory, &offset, parse_first).await?;
         Ok(records.iter().any(|record| record.name <= *slots.end()))
     }
@@ -130,6 +136,6 @@ impl History {
 
     pub(crate) fn checksum_key(&self, key: &str) -> String {
         let name = key.rsplit('/').next().unwrap_or(key);
-        format!("{}/checksums/{name}.crc", self.id())
+        format!("{}/checksums/{name}.crc", self.directory())
     }
 }

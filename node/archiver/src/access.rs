@@ -6,11 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{History, HistoryId, Point, WriteTest};
+use archive::{HistoryId, Point, WriteTest};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::default_log::DefaultLog;
 use super::destination::Destination;
 use super::error::ArchiverError;
 use super::task::Archiver;
@@ -84,13 +85,14 @@ impl Archiver {
             .map(|window| window.base.into());
         let base = self.source.history_id().zip(base);
         let (destination, metrics) = (Arc::clone(&self.destination), self.source.metrics.clone());
+        let default = Arc::clone(&self.source.default);
         let Some(mut write_test) = destination.access.begin(destination.settings.interval, base.is_some()) else {
             return;
         };
 
         // The task outlives this archiver, so that its upload is aborted and other logs get the result.
         tokio::spawn(async move {
-            let error = test(&destination, &mut write_test, base).await.err();
+            let error = test(&default, &destination, &mut write_test, base).await.err();
             if error.is_some() {
                 metrics.errors.with_label_values(&["list"]).inc();
             }
@@ -101,6 +103,7 @@ impl Archiver {
 }
 
 async fn test(
+    default: &DefaultLog,
     destination: &Destination,
     write_test: &mut WriteTest,
     base: Option<(HistoryId, Point)>,
@@ -108,7 +111,7 @@ async fn test(
     let bucket = destination.bucket().await?;
     bucket.list_directories("").await?;
     if let Some((id, base)) = base {
-        let key = History::new(bucket.clone(), id).base_key(base);
+        let key = default.locate(bucket.clone(), id).await?.base_key(base);
         if bucket.size(&key).await?.is_none() {
             return Err(ArchiverError::OtherStore(destination.url.clone()));
         }

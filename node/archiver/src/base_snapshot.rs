@@ -85,7 +85,7 @@ pub(super) async fn upload(
 
 /// Writes or repairs `keyspace.json`. H9: no base needs it, so a failure stops nothing.
 pub(super) async fn put_keyspace_descriptor(source: &LogSource, history: &History) {
-    if let Err(error) = history.put_descriptor(&source.descriptor(history.id())).await {
+    if let Err(error) = history.put_descriptor(&source.descriptor(history.directory())).await {
         warn!(%error, "failed to check keyspace.json, will retry");
     }
 }
@@ -132,7 +132,7 @@ async fn send(
         history.record_checksum(&history.base_key(name), checksum).await?;
     }
     history
-        .put_base_descriptor(name, &source.descriptor(history.id()))
+        .put_base_descriptor(name, &source.descriptor(history.directory()))
         .await?;
     let complete = upload.take().ok_or(ArchiverError::Interrupted)?;
     let bytes = complete.finish().await?;

@@ -378,7 +378,7 @@ fn recipients(history: &History) -> u32 {
 }
 
 fn directory(history: &History) -> String {
-    format!("{}/chain", history.id())
+    format!("{}/chain", history.directory())
 }
 
 fn link_key(history: &History, after: u64) -> String {

@@ -77,7 +77,7 @@ impl Archiver {
 
     /// Returns whether the newest base has its size. H9: also finds out whether it can be read, and repairs its descriptors.
     async fn check_base(&mut self, history: &History, base: Point, bytes: u64) -> Result<bool, ArchiverError> {
-        let (key, descriptor) = (history.base_key(base), self.source.descriptor(history.id()));
+        let (key, descriptor) = (history.base_key(base), self.source.descriptor(history.directory()));
         match history.bucket().size(&key).await {
             Ok(size) if size != Some(bytes) => return Ok(false),
             Err(error) if history.is_unreadable(&key).await != Ok(true) => return Err(error.into()),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use archive::{Bucket, History, HistoryId};
 use base::random::random_u64;
 use quorum::Epoch;
 use status::Role;
@@ -86,13 +87,26 @@ impl DefaultLog {
         stored ^ self.lossy_recoveries().pop().unwrap_or_default()
     }
 
-    /// Returns the history IDs that recoveries have replaced.
+    /// Returns the history IDs that recoveries have replaced, newest first.
     pub(super) fn replaced_history_ids(&self) -> Vec<u64> {
         let mut recoveries = self.lossy_recoveries();
         match (self.stored_history_id(), recoveries.pop()) {
-            (Some(stored), Some(_)) => recoveries.into_iter().map(|id| stored ^ id).chain([stored]).collect(),
+            (Some(stored), Some(_)) => recoveries
+                .into_iter()
+                .rev()
+                .map(|id| stored ^ id)
+                .chain([stored])
+                .collect(),
             _ => Vec::new(),
         }
+    }
+
+    /// Returns a history of this cluster, for reading. Only a recovery can have given it another directory.
+    pub(super) async fn locate(&self, bucket: Bucket, id: HistoryId) -> Result<History, ArchiverError> {
+        if self.replaced_history_ids().is_empty() {
+            return Ok(History::new(bucket, id));
+        }
+        Ok(History::locate(bucket, id).await?)
     }
 
     fn lossy_recoveries(&self) -> Vec<u64> {

@@ -36,6 +36,10 @@ pub(super) enum ArchiverMutant {
     NothingRelayed,
     /// H15: a recovery that may lose writes keeps the history ID.
     RecoveryIgnored,
+    /// H16: a log that has lost nothing begins a new window.
+    WindowRestarted,
+    /// H16: a log that may have lost writes continues its directory.
+    LossIgnored,
 }
 
 #[cfg(test)]

@@ -50,6 +50,9 @@ pub(super) trait Replica: Send + Sync {
     /// Returns the IDs of the cluster's recoveries that may have lost writes, oldest first.
     fn lossy_recoveries(&self) -> Vec<u64>;
 
+    /// Returns whether the cluster's last recovery has found that the log with this ID has lost nothing.
+    fn is_spared(&self, log: u64) -> bool;
+
     /// Reads some applied slots from `from` on, but none after `to`. Blocks.
     fn load(&self, from: Slot, to: Slot) -> Result<Vec<Value>, ArchiverError>;
 
@@ -115,6 +118,12 @@ impl Replica for NodeReplica {
         participant
             .record()
             .map_or_else(Vec::new, |record| record.lossy.clone())
+    }
+
+    fn is_spared(&self, log: u64) -> bool {
+        let participant = self.recovery.borrow();
+        let found = participant.record().and_then(|record| record.logs.get(&log));
+        found.is_some_and(|log| log.verdict.risk().is_none())
     }
 
     fn load(&self, from: Slot, to: Slot) -> Result<Vec<Value>, ArchiverError> {

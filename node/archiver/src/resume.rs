@@ -162,7 +162,7 @@ async fn check_last_segment(
         // Nodes have no private key, and every build that encrypts also writes links.
         return Ok(LastSegment::Unknown);
     }
-    let (id, name) = (history.id().clone(), last.name);
+    let (id, name) = (history.directory().clone(), last.name);
     let decoded = source
         .run_blocking(move |_| Ok(Segment::decode(&id, name, &bytes)))
         .await?;

@@ -262,7 +262,7 @@ impl Scrubber {
                 history.matches_checksum(&key, crc32c::crc32c(&bytes)).await?,
             ));
         }
-        Ok(match Segment::decode(history.id(), name, &bytes) {
+        Ok(match Segment::decode(history.directory(), name, &bytes) {
             Err(FormatError::Newer(_)) => Condition::Unknown,
             Err(_) => Condition::Damaged,
             Ok(_) => Condition::Intact,

@@ -72,7 +72,7 @@ impl Archiver {
             ..
         } = self;
         let _permit = destination.limits.segments.acquire().await;
-        let mut builder = SegmentBuilder::new(history.id(), after.next());
+        let mut builder = SegmentBuilder::new(history.directory(), after.next());
         let has_reliable_times = Box::pin(add_relayed_entries(source, &mut builder, &marks, to)).await;
         // The journal may not continue those entries.
         let end = if builder.is_empty() {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, UNIX_EPOCH};
 
-use archive::{Descriptor, HistoryId, Mark, Timestamp};
+use archive::{Bucket, Descriptor, History, HistoryId, Mark, Timestamp};
 use engine::backup::{BackupProgress, ProgressSample};
 use engine::metrics::BackupMetrics;
 use paxos::{Slot, Value};
@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::default_log::DefaultLog;
 use super::destination::Destination;
 use super::error::ArchiverError;
+use super::mutant::{ArchiverMutant, mutated};
 use super::relay::Relay;
 use super::replica::Replica;
 
@@ -42,7 +43,7 @@ impl LogSource {
         self.settings.keyspace.is_none()
     }
 
-    /// Returns the name of this log's directory in the archive, or `None` while the cluster has no history ID.
+    /// Returns the ID of this log's history in the archive, or `None` while the cluster has no history ID.
     pub(super) fn history_id(&self) -> Option<HistoryId> {
         Some(HistoryId {
             cluster: self.settings.cluster.clone(),
@@ -50,6 +51,21 @@ impl LogSource {
             keyspace: self.settings.keyspace_name().unwrap_or(DEFAULT).to_owned(),
             id: self.settings.cluster_id().0,
         })
+    }
+
+    /// Returns this log's history, for uploading. H16: it continues the replaced one if the log has lost nothing.
+    pub(super) async fn locate_for_upload(&self, bucket: Bucket, id: HistoryId) -> Result<History, ArchiverError> {
+        let history = self.default.locate(bucket, id).await?;
+        let is_spared = self.default.replica().is_spared(history.id().id) || mutated(ArchiverMutant::LossIgnored);
+        let replaced = self.default.replaced_history_ids();
+        // The verdict may be that of a recovery which has happened since the caller has read the ID.
+        if replaced.contains(&history.id().cluster_id) {
+            return Err(ArchiverError::Superseded);
+        }
+        if !is_spared || replaced.is_empty() || mutated(ArchiverMutant::WindowRestarted) {
+            return Ok(history);
+        }
+        Ok(history.continue_replaced(&replaced).await?)
     }
 
     /// Returns where the adopted placement says that this log is archived.

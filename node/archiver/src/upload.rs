@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{Damage, History, Import, Mark, Point, StoredObject, Timeline};
+use archive::{Damage, History, HistoryId, Import, Mark, Point, StoredObject, Timeline};
 use paxos::Slot;
 use storage::journal::LoadError;
 use tokio::time::Instant;
@@ -36,6 +36,8 @@ pub(super) struct UploaderState {
     /// Whether this node has listed the archive. A position from another node's report is not enough to continue
     /// from: it may be outdated, and a `file://` URL may name another directory here.
     has_listed: bool,
+    /// The history that was last located in the bucket, and the cluster ID of its directory.
+    located: Option<(HistoryId, u64)>,
     /// Whether the archive must be listed even if there is nothing to upload.
     is_position_distrusted: bool,
     /// Whether objects were missing, and no base was uploaded since.
@@ -57,7 +59,7 @@ impl UploaderState {
     pub(super) fn resign(&mut self) {
         (self.has_listed, self.base_retry, self.base_error) = (false, None, None);
         (self.is_base_wanted, self.is_repairing) = (false, false);
-        (self.unreadable_base, self.entry_wait) = (None, None);
+        (self.unreadable_base, self.entry_wait, self.located) = (None, None, None);
     }
 
     /// Makes the next round find the position in the bucket.
@@ -101,7 +103,7 @@ impl Archiver {
             self.uploader.resign();
             self.chain = Arc::default();
         }
-        let history = History::new(self.destination.bucket().await?, id);
+        let history = self.open_history(id).await?;
         self.uploader.is_flush_wanted = flush;
         self.extend_or_fork(&history, newest).await?;
         if self.uploader.entry_wait.is_some() || mutated(ArchiverMutant::BucketNotChecked) {
@@ -114,6 +116,18 @@ impl Archiver {
         }
         self.start_listing(&history);
         Ok(())
+    }
+
+    /// Returns the history with this ID. Its directory is looked up once, until another node has uploaded.
+    pub(super) async fn open_history(&mut self, id: HistoryId) -> Result<History, ArchiverError> {
+        let bucket = self.destination.bucket().await?;
+        if let Some((_, directory)) = self.uploader.located.as_ref().filter(|(known, _)| *known == id) {
+            return Ok(History::new(bucket, id).stored_under(*directory));
+        }
+        let located = self.source.locate_for_upload(bucket, id.clone()).await;
+        let history = located.inspect_err(|_| self.source.count_error("list"))?;
+        self.uploader.located = Some((id, history.directory().cluster_id));
+        Ok(history)
     }
 
     /// H7: if another cluster has extended the history, leaves it to that cluster. Nothing on the disks or in the bucket
@@ -229,7 +243,8 @@ impl Archiver {
 
     /// Finds the head of the chain. Returns whether the archive needs a base with this node's keys.
     async fn attach(&self, history: &History, recent: &Timeline) -> Result<bool, ArchiverError> {
-        let has_new_recipients = encryption::have_recipients_changed(&self.destination, history, recent).await?;
+        let has_new_recipients =
+            encryption::have_recipients_changed(&self.source, &self.destination, history, recent).await?;
         let last_segment = recent
             .segments
             .last()

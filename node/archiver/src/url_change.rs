@@ -120,10 +120,10 @@ impl Archiver {
     }
 
     /// Returns the history that the position describes, unless the cluster has left it or the marks may be wrong.
-    async fn open_known_history(&self) -> Result<Option<History>, ArchiverError> {
+    async fn open_known_history(&mut self) -> Result<Option<History>, ArchiverError> {
         let is_known = self.current_position().is_some() && !self.source.is_suspect();
         match self.source.history_id().filter(|_| is_known) {
-            Some(id) => Ok(Some(History::new(self.destination.bucket().await?, id))),
+            Some(id) => Ok(Some(self.open_history(id).await?)),
             None => Ok(None),
         }
     }
@@ -165,7 +165,7 @@ impl Archiver {
     }
 
     /// Returns the rest of a backfill that an earlier process has recorded for the window that begins at `start`.
-    async fn find_recorded_backfill(&self, start: Point) -> Result<Option<Backfill>, ArchiverError> {
+    async fn find_recorded_backfill(&mut self, start: Point) -> Result<Option<Backfill>, ArchiverError> {
         let Some(history) = self.open_known_history().await? else {
             return Ok(None);
         };

@@ -36,7 +36,7 @@ pub use upload::Upload;
 pub use url::{BucketUrl, UrlError};
 pub use write_test::WriteTest;
 
-use crate::StoredObject;
+use crate::{HistoryId, StoredObject};
 use client::Client;
 use previous::PreviousBucket;
 use stall::StallTimer;
@@ -57,6 +57,8 @@ pub struct Bucket {
     identities: Arc<Identities>,
     stall_timeout: Duration,
     previous: Option<Arc<PreviousBucket>>,
+    /// At a previous URL: the directory in the keys of callers, and the one that has those objects.
+    renamed: Option<Arc<(String, HistoryId)>>,
     pub(crate) stalled: Arc<StalledObjects>,
 }
 
@@ -81,6 +83,7 @@ impl Bucket {
             stall_timeout: DEFAULT_STALL_TIMEOUT,
             stalled: Arc::default(),
             previous: None,
+            renamed: None,
         }
     }
 
@@ -149,7 +152,7 @@ impl Bucket {
     /// Returns the URL of an object.
     #[must_use]
     pub fn url_of(&self, key: &str) -> String {
-        format!("{}/{key}", self.url.location())
+        format!("{}/{}", self.url.location(), self.stored_key(key))
             .trim_end_matches('/')
             .to_owned()
     }
@@ -246,7 +249,8 @@ impl Bucket {
             return Ok(None);
         };
         let list = || {
-            let (mount, path, after) = (mount.clone(), self.url.local_path().join(directory), after.to_owned());
+            let path = self.url.local_path().join(self.stored_key(directory));
+            let (mount, after) = (mount.clone(), after.to_owned());
             self.run_locally(move |timer| mount.run().and_then(|()| local_listing::list(&path, &after, timer)))
         };
         self.client.retry.run(list).await.map(Some)
@@ -326,7 +330,7 @@ impl Bucket {
     }
 
     fn path(&self, key: &str) -> Result<Path, BucketError> {
-        let path = Path::parse(format!("{}/{key}", self.url.path));
+        let path = Path::parse(format!("{}/{}", self.url.path, self.stored_key(key)));
         path.map_err(|_| BucketError::new(BucketErrorKind::Other, self.url_of(key), "invalid name".to_owned()))
     }
 

@@ -6,6 +6,7 @@
 //!                        bases/SLOT-REVISION-TIME.descriptor          a copy of the descriptor
 //!                        bases/importing, SLOT-REVISION-TIME.imported the start and end of an import
 //!                        chain/SLOT.json                              a link, which only uploaders read
+//!                        chain/continues-ID                           names the directory that has all of these
 //!                        log/LAST-FIRST[-SLOT-REVISION-TIME].seg      a segment, and its last mark
 //! ```
 

@@ -24,10 +24,10 @@ impl ArchiveReader {
     /// Reads the newest usable copy of the descriptor. If there is none, returns the error of the newest.
     pub(super) fn read_descriptor(&self, history: &History) -> Result<Descriptor, RestoreError> {
         let read = |key: String, decode: fn(&HistoryId, &[u8]) -> Result<Descriptor, FormatError>| {
-            let response = self.block_on(self.bucket.get(&key));
-            let url = self.bucket.location_of(&key);
+            let response = self.block_on(history.bucket().get(&key));
+            let url = history.bucket().location_of(&key);
             let bytes = response.map_err(unreadable(&url))?;
-            decode(history.id(), &bytes).map_err(invalid(&url))
+            decode(history.owner_of(&key), &bytes).map_err(invalid(&url))
         };
         let mut first_error = None;
         for base in self.block_on(history.list_base_descriptors())?.into_iter().rev() {
@@ -73,7 +73,7 @@ impl ArchiveReader {
         take: &mut dyn FnMut(&[u8]) -> bool,
     ) -> Result<SnapshotHeader, RestoreError> {
         let key = history.base_key(base.name);
-        let url = self.bucket.location_of(&key);
+        let url = history.bucket().location_of(&key);
         let undecodable = |error| {
             invalid(&url)(match error {
                 DecodeError::Truncated { bytes } => FormatError::Truncated(bytes),
@@ -86,12 +86,12 @@ impl ArchiveReader {
                 .then_some(())
                 .ok_or(SnapshotError::from(TablesError::Unwanted))
         };
-        let mut ranges = Box::pin(self.bucket.download(&key, base.bytes));
+        let mut ranges = Box::pin(history.bucket().download(&key, base.bytes));
         let stored = RangeReader {
             ranges: std::iter::from_fn(|| self.block_on(ranges.next())).fuse(),
             current: Bytes::new(),
         };
-        let mut plaintext = decrypt(stored, self.bucket.identities()).map_err(undecryptable(&url))?;
+        let mut plaintext = decrypt(stored, history.bucket().identities()).map_err(undecryptable(&url))?;
         let (mut decoder, mut range) = (Decoder::default(), Vec::new());
         loop {
             range.clear();
@@ -142,7 +142,7 @@ async fn read_segment(history: History, name: SegmentName) -> Result<Segment, Re
             .map_err(undecryptable(&url))?;
         bytes = plaintext.into();
     }
-    Segment::decode(history.id(), name, &bytes).map_err(invalid(&url))
+    Segment::decode(history.owner_of(&key), name, &bytes).map_err(invalid(&url))
 }
 
 /// Checks that a base has the state that its name promises.

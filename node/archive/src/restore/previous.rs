@@ -8,7 +8,7 @@ use settings::keyspace::DEFAULT;
 
 use super::plan::{self, Plan};
 use super::{ArchiveReader, Progress, ReplayedState, RestoreError, Target};
-use crate::{History, Point, StoredObject};
+use crate::{Bucket, History, Point, StoredObject};
 
 impl ArchiveReader {
     /// Replays up to `target`. Uses the previous URL only if the archive alone lacks that point.
@@ -22,7 +22,8 @@ impl ArchiveReader {
         let Some(bucket) = both.bucket().without_previous() else {
             return self.replay(both, target, work_dir, report);
         };
-        let own = History::new(bucket, both.id().clone());
+        let own = self.block_on(History::locate(bucket, both.id().clone()))?;
+        let both = &self.join_previous(&own, both.bucket())?;
         let refusal = match self.replay(&own, target, work_dir, report) {
             Err(refusal @ (RestoreError::BeforeStart { .. } | RestoreError::Gap { .. })) => refusal,
             Err(RestoreError::NoBase) => {
@@ -39,6 +40,16 @@ impl ArchiveReader {
             return Err(RestoreError::UnrelatedPrevious);
         }
         Ok(replayed)
+    }
+
+    /// Returns `own` together with its objects at the previous URL of `both`, which may be in another directory (H16).
+    fn join_previous(&self, own: &History, both: &Bucket) -> Result<History, RestoreError> {
+        let mut both = both.clone();
+        if let Some(bucket) = both.only_previous() {
+            let previous = self.block_on(History::locate(bucket, own.id().clone()))?;
+            both = both.with_previous_directory(own.directory(), previous.directory());
+        }
+        Ok(own.in_bucket(both))
     }
 
     /// Replays the objects at both URLs. A backfill after a restart has no times, and may overlap segments at the previous
@@ -61,7 +72,7 @@ impl ArchiveReader {
         let Some(bucket) = both.bucket().only_previous() else {
             return combined;
         };
-        let previous = History::new(bucket, both.id().clone());
+        let previous = self.block_on(History::locate(bucket, both.id().clone()))?;
         let dated = match self.replay(&previous, target, work_dir, report) {
             // No key has changed between this end and the target.
             Err(RestoreError::AfterEnd { end, .. }) if combined.is_ok() => ReplayedState {
@@ -90,20 +101,12 @@ impl ArchiveReader {
         work_dir: &Path,
         report: &mut dyn FnMut(Progress<'_>),
     ) -> Result<(), RestoreError> {
-        let histories = self.block_on(History::list_cluster(
-            own.bucket(),
-            &own.id().cluster,
-            own.id().cluster_id,
-        ))?;
-        let default = histories.iter().find(|history| history.id().keyspace == DEFAULT);
-        let default = default.ok_or(RestoreError::NoBase)?;
+        let (bucket, id) = (own.bucket(), own.id());
+        let ids = self.block_on(History::list_cluster(bucket, &id.cluster, id.cluster_id))?;
+        let default = ids.into_iter().find(|id| id.keyspace == DEFAULT);
+        let default = self.block_on(History::locate(bucket.clone(), default.ok_or(RestoreError::NoBase)?))?;
         let first = *self.block_on(default.bases())?.first().ok_or(RestoreError::NoBase)?;
-        self.check_ancestry(
-            &History::new(both.bucket().clone(), default.id().clone()),
-            first,
-            work_dir,
-            report,
-        )
+        self.check_ancestry(&self.join_previous(&default, both.bucket())?, first, work_dir, report)
     }
 
     /// Fails unless the objects before `base` lead to its state. The digest covers all earlier entries.

@@ -23,12 +23,12 @@ use crate::source::timestamp;
 
 /// Returns the key of the empty object that older releases have left in the archive.
 pub(super) fn probe_key(history: &History) -> String {
-    format!("{}/clock", history.id())
+    format!("{}/clock", history.directory())
 }
 
 /// Returns the key of the object in a directory that has the measured age of each key.
 pub(super) fn ages_key(history: &History) -> String {
-    format!("{}/ages.json", history.id())
+    format!("{}/ages.json", history.directory())
 }
 
 /// A lower bound on the age of an object.
@@ -76,7 +76,7 @@ impl ObjectAges {
 
     /// Records that `keys` are all the objects of `history` whose age matters.
     pub(super) async fn record_listing(&self, history: &History, keys: &[String]) {
-        let prefix = history.id().to_string();
+        let prefix = history.directory().to_string();
         // A young object may have been written after the listing.
         self.seen
             .lock()

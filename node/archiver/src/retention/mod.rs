@@ -152,7 +152,7 @@ async fn delete_records_before(history: &History, base: Point) -> Result<(), Arc
     keys.extend(backfills.map(|after| history.backfill_key(after)));
     delete_all(bucket, &keys).await?;
     for directory in ["checksums", "clocks"] {
-        let directory = format!("{}/{directory}", history.id());
+        let directory = format!("{}/{directory}", history.directory());
         let mut records = bucket.list(&directory, "", |name| Some(name.to_owned())).await?;
         records.retain(|record| record.name < end);
         let keys: Vec<_> = records
@@ -175,7 +175,7 @@ async fn remove_partial_uploads(history: &History, base: Point) -> Result<(), Ar
     };
     for directory in directories {
         let newest = key.rsplit('/').next().unwrap_or_default().to_owned();
-        let directory = format!("{}/{directory}", history.id());
+        let directory = format!("{}/{directory}", history.directory());
         bucket
             .remove_partial_uploads(&directory, move |name| name < newest.as_str())
             .await?;

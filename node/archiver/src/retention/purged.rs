@@ -8,7 +8,7 @@
 //! Only the catalogue decides what is purged, not the replicas on this node. The earlier archive of a keyspace that has
 //! got another destination stays: it may be the only one that can be restored.
 
-use archive::{Content, History, Timestamp};
+use archive::{Bucket, Content, History, Timestamp};
 use base::audit::{Event, Outcome};
 use serde::{Deserialize, Serialize};
 use settings::keyspace::DEFAULT;
@@ -67,17 +67,16 @@ pub(crate) async fn apply(
 /// Returns this cluster's histories whose keyspaces are not in the catalogue.
 async fn list_absent(source: &LogSource, own: &History) -> Result<Vec<History>, ArchiverError> {
     let (bucket, own) = (own.bucket(), own.id());
-    let mut histories = History::list_cluster(bucket, &own.cluster, own.cluster_id).await?;
+    let ids = History::list_cluster(bucket, &own.cluster, own.cluster_id).await?;
     // The catalogue must be newer than the listing, or a new keyspace would look like a purged one.
     let keyspaces = source.default.current_catalogue().await?;
-    histories.retain(|history| {
-        let id = history.id();
-        id.keyspace != DEFAULT
-            && keyspaces
-                .catalogue
-                .get(&id.keyspace)
-                .is_none_or(|live| live.id != id.id)
-    });
+    let mut histories = Vec::new();
+    for id in ids {
+        let live = keyspaces.catalogue.get(&id.keyspace);
+        if id.keyspace != DEFAULT && live.is_none_or(|live| live.id != id.id) {
+            histories.push(source.default.locate(bucket.clone(), id).await?);
+        }
+    }
     Ok(histories)
 }
 
@@ -97,14 +96,7 @@ async fn remove_if_expired(
     }
     let bucket = history.bucket();
     for directory in DIRECTORIES {
-        let directory = format!("{}/{directory}", history.id());
-        bucket.remove_partial_uploads(&directory, |_| true).await?;
-        let objects = bucket.list(&directory, "", |name| Some(name.to_owned())).await?;
-        let keys: Vec<_> = objects
-            .iter()
-            .map(|object| format!("{directory}/{}", object.name))
-            .collect();
-        delete_all(bucket, &keys).await?;
+        empty_directory(bucket, &format!("{}/{directory}", history.directory())).await?;
     }
     // The record is deleted last, so that an interrupted removal is continued.
     for key in [
@@ -115,12 +107,22 @@ async fn remove_if_expired(
     ] {
         bucket.delete(&key).await?;
     }
+    if history.directory() != history.id() {
+        empty_directory(bucket, &history.chain_directory()).await?;
+    }
     ages.record_listing(history, &[]).await;
     info!(keyspace = %history.id().keyspace, "removed the archive of a purged keyspace");
     Event::automatic("archive.delete", "the retention of a purged keyspace has ended")
         .keyspace(&history.id().keyspace)
         .record(Outcome::Succeeded);
     Ok(true)
+}
+
+async fn empty_directory(bucket: &Bucket, directory: &str) -> Result<(), ArchiverError> {
+    bucket.remove_partial_uploads(directory, |_| true).await?;
+    let objects = bucket.list(directory, "", |name| Some(name.to_owned())).await?;
+    let keys = objects.iter().map(|object| format!("{directory}/{}", object.name));
+    delete_all(bucket, &Vec::from_iter(keys)).await
 }
 
 /// Returns the recorded time of the purge, or records the current time. Returns `None` if the archive was removed,
@@ -154,5 +156,5 @@ async fn time_of_purge(
 
 /// Returns the key of the record, which is next to the descriptor.
 fn record_key(history: &History) -> String {
-    format!("{}/purged.json", history.id())
+    format!("{}/purged.json", history.directory())
 }

@@ -64,6 +64,8 @@ pub(super) struct Log {
     /// The history ID, which the log of `default` would store.
     history: u64,
     lossy_recoveries: Vec<u64>,
+    /// Whether this log has lost nothing in the last of them.
+    is_spared: bool,
     clock: TrueClock,
 }
 
@@ -205,6 +207,10 @@ impl Replica for SimulatedReplica {
         self.log().lossy_recoveries.clone()
     }
 
+    fn is_spared(&self, _log: u64) -> bool {
+        self.log().is_spared
+    }
+
     fn load(&self, from: Slot, to: Slot) -> Result<Vec<Value>, ArchiverError> {
         let log = self.log();
         if from.0 <= log.trimmed[self.node] {
@@ -323,6 +329,7 @@ impl Cluster {
             process,
             history: 1,
             lossy_recoveries: Vec::new(),
+            is_spared: false,
             clock: store.clock,
         };
         entries.iter().for_each(|entry| log.apply(entry.0.clone(), entry.1));
@@ -445,12 +452,20 @@ impl Cluster {
     pub(super) fn fence(&self, recovery: u64, lost: usize) {
         let mut log = self.log();
         log.lossy_recoveries.push(recovery);
+        log.is_spared = false;
         let mut entries = std::mem::take(&mut log.entries);
         entries.truncate(entries.len() - lost);
         log.machine = StateMachine::open(MemoryTables::new(), 1 << 10).unwrap();
         log.progress.iter().for_each(|progress| progress.discard_samples());
         log.process += 2;
         entries.into_iter().for_each(|entry| log.apply(entry.0, entry.1));
+    }
+
+    /// Stores the record of a recovery in which only another keyspace may lose writes.
+    pub(super) fn spare(&self, recovery: u64) {
+        let mut log = self.log();
+        log.lossy_recoveries.push(recovery);
+        log.is_spared = true;
     }
 
     /// Trims the whole journal, as its limits eventually do.
@@ -511,10 +526,17 @@ impl Cluster {
     }
 
     pub(super) fn history(&self) -> History {
-        History::new(
-            self.store.reliable_bucket().with_identities(Cluster::identities()),
-            self.leader().history_id().unwrap(),
-        )
+        let bucket = self.store.reliable_bucket().with_identities(Cluster::identities());
+        let id = self.leader().history_id().unwrap();
+        if !self.log().is_spared {
+            return History::new(bucket, id);
+        }
+        let locate = move || {
+            ArchiveReader::new(bucket.clone())
+                .unwrap()
+                .block_on(History::locate(bucket, id))
+        };
+        std::thread::spawn(locate).join().unwrap().unwrap()
     }
 
     pub(super) fn restore(&self, target: Target) -> Result<StateHash, RestoreError> {

@@ -1,4 +1,4 @@
-//! The archive after a recovery from a lost quorum (H15).
+//! The archive after a recovery from a lost quorum (H15, H16).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -148,4 +148,84 @@ async fn a_replay_crosses_the_jump_and_refuses_the_skipped_revisions() {
         matches!(skipped, Err(RestoreError::SkippedRevision { reached, .. }) if reached == after),
         "{skipped:?}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_has_lost_nothing_keeps_its_window() {
+    recover_other_keyspaces().await;
+}
+
+#[tokio::test(start_paused = true)]
+#[should_panic(expected = "the window has restarted")]
+async fn the_mutant_that_restarts_the_window_is_detected() {
+    ACTIVE.set(Some(ArchiverMutant::WindowRestarted));
+    recover_other_keyspaces().await;
+}
+
+async fn recover_other_keyspaces() {
+    let (mut cluster, mut replaced) = (start().await, BTreeSet::new());
+    let (first, window_start) = (cluster.log().revision(), cluster.status().window_start);
+    for recovery in [0x10, 0x20] {
+        replaced.insert(cluster.history().id().cluster_id);
+        // This write is not archived before the recovery.
+        cluster.write();
+        cluster.spare(recovery);
+        write_segments(&cluster, 2).await;
+        cluster.fail_over();
+        cluster.restart_all();
+        write_segments(&cluster, 2).await;
+        cluster.assert_archived().await;
+        assert_eq!(cluster.status().window_start, window_start, "the window has restarted");
+        assert_eq!(replaced_ids(&cluster).await, replaced);
+    }
+    for revision in first..=cluster.log().revision() {
+        cluster.restore(Target::Revision(revision)).unwrap();
+    }
+    let first_base = cluster.store.keys(".snap").await;
+    assert_eq!(first_base.len(), 1);
+
+    for _ in 0..3 {
+        write_segments(&cluster, 2).await;
+        wait(KEEP.as_secs() + CHECK_SECONDS).await;
+    }
+    assert!(!cluster.store.keys(".snap").await.contains(&first_base[0]));
+    cluster.assert_archived().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_spared_log_never_returns_to_the_directory_of_its_earlier_loss() {
+    let cluster = start().await;
+    cluster.spare(0x10);
+    write_segments(&cluster, 3).await;
+    cluster.fence(0x20, 2);
+    resume_with_loss(&cluster);
+    write_segments(&cluster, 3).await;
+    let after_loss = cluster.history();
+    cluster.spare(0x30);
+    write_segments(&cluster, 3).await;
+    cluster.assert_archived().await;
+    assert_eq!(cluster.history().directory(), after_loss.id());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_window_that_an_older_node_has_begun_is_continued() {
+    let mut cluster = start().await;
+    cluster.spare(0x10);
+    write_segments(&cluster, 2).await;
+
+    let continued = cluster.history();
+    let own = History::new(continued.bucket().clone(), continued.id().clone());
+    let link = format!("{}/{:020}.json", own.chain_directory(), 0);
+    own.bucket().put(&link, "{}".into()).await.unwrap();
+    cluster.restart_all();
+    write_segments(&cluster, 3).await;
+    cluster.assert_archived().await;
+    assert_eq!(cluster.history().directory(), own.id());
+}
+
+#[tokio::test(start_paused = true)]
+#[should_panic(expected = "a restore could select the partitioned side")]
+async fn the_mutant_that_continues_after_a_loss_is_detected() {
+    ACTIVE.set(Some(ArchiverMutant::LossIgnored));
+    recover_beside_a_partitioned_side().await;
 }

@@ -115,7 +115,7 @@ impl DrillArgs {
         let backup = replicas.most_current().backup.clone().unwrap_or_default();
         let flags = self.bucket.with_defaults(backup.endpoint, backup.region);
         let reader = flags.open(&expected.url.parse()?)?;
-        let history = History::new(reader.bucket().clone(), expected.id.clone());
+        let history = reader.block_on(History::locate(reader.bucket().clone(), expected.id.clone()))?;
         match expected.check(&reader.block_on(history.recent_timeline())?) {
             // Uploads may recover within --wait.
             Ok(()) | Err(CoverageError::Stalled { .. }) => {}

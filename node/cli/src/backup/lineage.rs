@@ -49,11 +49,15 @@ pub(super) fn retain_continued(
     Ok(())
 }
 
-/// Lists the histories of the archive, except those of abandoned recoveries.
+/// Lists the histories of the archive, except those of abandoned recoveries, and those that another one continues.
 pub(super) fn list_kept(reader: &ArchiveReader, running: Option<RunningCluster>) -> Result<Vec<History>> {
     let mut histories = reader.histories()?;
     let states = reader.block_on(Lineage::resolve(&histories, running))?;
     histories.retain(|history| states.get(&history.id().cluster_id) != Some(&LineageState::Abandoned));
+    let is_replaced = |history: &History| states.get(&history.id().cluster_id) == Some(&LineageState::Replaced);
+    let current = histories.iter().filter(|history| !is_replaced(history));
+    let continued = Vec::from_iter(current.map(|history| history.directory().clone()));
+    histories.retain(|history| !is_replaced(history) || !continued.contains(history.directory()));
     Ok(histories)
 }
 

@@ -43,6 +43,8 @@ struct ListedHistory {
     is_superseded: bool,
     /// What has become of its cluster ID, if a recovery has begun or replaced that.
     lineage: Option<LineageState>,
+    /// The URL of its objects, if that is the directory of a replaced cluster ID (H16).
+    continued_at: Option<String>,
     /// What the reader must know about the keyspace's placement.
     note: Option<String>,
 }
@@ -136,7 +138,7 @@ impl ListedHistory {
         ) {
             (Some(successor), _) => Some(format!(
                 "{name} {successor}. Its earlier archive stays until you delete {}",
-                reader.bucket().url_of(&id.to_string())
+                reader.bucket().url_of(&history.directory().to_string())
             )),
             (None, Some(regions)) => Some(format!(
                 "{name} is placed in {regions}, but archived to the cluster's bucket"
@@ -151,6 +153,7 @@ impl ListedHistory {
             live: successor.is_none().then(|| cluster.status(id)).flatten(),
             is_superseded: successor.is_some(),
             lineage: archive.lineage.get(&id.cluster_id).copied(),
+            continued_at: (history.directory() != id).then(|| reader.bucket().url_of(&history.directory().to_string())),
             note,
         }
     }
@@ -162,6 +165,7 @@ impl ListedHistory {
         fields["url"] = json!(self.url);
         fields["superseded"] = json!(self.is_superseded);
         fields["lineage"] = json!(self.lineage);
+        fields["continued_at"] = json!(self.continued_at);
         fields["note"] = json!(self.note);
         fields["windows"] = self.windows.iter().map(window).collect();
         fields["ends_in_gap"] = json!(self.timeline.first_detached().is_some());
@@ -228,6 +232,10 @@ fn print_cluster(keyspaces: &[ListedHistory]) {
     for listed in keyspaces {
         if let Some(error) = listed.live.as_ref().and_then(|live| live.error.as_ref()) {
             println!("uploads of {} are failing: {error}", listed.id.keyspace);
+        }
+        if let Some(directory) = &listed.continued_at {
+            let name = &listed.id.keyspace;
+            println!("{name} has lost nothing in the recovery, and its objects stay in {directory}");
         }
         if let Some(note) = &listed.note {
             println!("{note}");
