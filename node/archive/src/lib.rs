@@ -45,7 +45,7 @@ pub use format::{Descriptor, FORMAT, FormatError, HistoryId, Mark, Point, Segmen
 pub use history::History;
 pub use lineage::{Lineage, LineageState, RunningCluster};
 pub use restore::{
-    ArchiveReader, ArchivedSettings, Comparison, Progress, RestoreError, RestoredKeyspace, StateHash, Target,
+    ArchiveReader, ArchivedSettings, Catalogue, Comparison, Progress, RestoreError, RestoredKeyspace, StateHash, Target,
     Verification, private_directory,
 };
 pub use temporary::remove_temporary_files_and_exit;

@@ -58,6 +58,7 @@ pub(crate) fn explicit_timeout(matches: &ArgMatches) -> Option<Duration> {
 /// Returns the comma-separated endpoints in a variable, unless it is unset or empty. This is for commands that can use
 /// both kinds of ports, so that clap cannot read the variable for them.
 pub(crate) fn endpoints_in(variable: &str) -> Option<Vec<String>> {
-    let list = std::env::var(variable).ok().filter(|list| !list.is_empty())?;
-    Some(list.split(',').map(str::to_owned).collect())
+    // An invalid value must fail as an address, instead of selecting the default one.
+    let list = std::env::var_os(variable).filter(|list| !list.is_empty())?;
+    Some(list.to_string_lossy().split(',').map(str::to_owned).collect())
 }

@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a new keyspace may take to elect a leader.
 const FIRST_LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The timeout of the second attempt to list the keyspaces before a deletion.
+/// The timeout of the second attempt to list the keyspaces.
 const SLOW_LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client for the keyspace routes of the admin API.
@@ -102,7 +102,14 @@ impl<'a> KeyspaceClient<'a> {
         lists.map(move |list| list.into_iter().find(|shown| shown.name == name))
     }
 
-    /// Returns the keyspace's status from the first node that responds.
+    /// Returns the keyspace's status from the first node that responds, or `None` if that node does not know it.
+    pub(crate) fn look_up(&self, name: &str) -> Result<Option<KeyspaceStatus>> {
+        let listed = list_keyspaces(&mut self.client())?;
+        Ok(listed.into_iter().find(|shown| shown.name == name))
+    }
+
+    /// Like [`KeyspaceClient::look_up`], for polls and remarks. `None` also means that no node has responded, so it
+    /// must decide nothing.
     pub(crate) fn find(&self, name: &str) -> Option<KeyspaceStatus> {
         self.views(name).next().flatten()
     }
@@ -150,13 +157,7 @@ struct KeyspaceRemoval {
 
 impl KeyspaceRemoval {
     fn look_up(mut client: AdminClient, name: &str) -> Result<KeyspaceRemoval> {
-        // A node that waits for unreachable replicas lists slowly, which must not prevent a deletion.
-        let listed = client.send(&calls::list_keyspaces()).or_else(|error| {
-            if !error.has(FailureKind::Unknown) {
-                return Err(error);
-            }
-            client.send(&calls::list_keyspaces().with_timeout(SLOW_LIST_TIMEOUT))
-        })?;
+        let listed = list_keyspaces(&mut client)?;
         let current = listed.into_iter().find(|shown| shown.name == name);
         Ok(KeyspaceRemoval {
             client,
@@ -178,6 +179,16 @@ impl KeyspaceRemoval {
     fn send(&mut self, request: &KeyspaceRequest) -> Result<Option<String>> {
         let call = calls::change_keyspace(request, RetryPolicy::EachEndpoint);
         Ok(remark(&self.client.send(&call)?))
+    }
+}
+
+/// Lists the keyspaces. A node that waits for unreachable replicas does so slowly, which must not fail a command.
+pub(crate) fn list_keyspaces(client: &mut AdminClient) -> Result<Vec<KeyspaceStatus>> {
+    match client.send(&calls::list_keyspaces()) {
+        Err(error) if error.has(FailureKind::Unknown) => {
+            Ok(client.send(&calls::list_keyspaces().with_timeout(SLOW_LIST_TIMEOUT))?)
+        }
+        listed => Ok(listed?),
     }
 }
 

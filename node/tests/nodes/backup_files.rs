@@ -241,6 +241,40 @@ async fn the_saved_cluster_is_the_one_that_the_environment_names() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_flag_of_a_backup_or_restore_is_dropped() {
+    let mut cluster = Cluster::prepare_with(1, "majority", &[], "[backup]\ninterval = \"100ms\"\n");
+    let archive = cluster.directory.path().join("archive");
+    cluster.set(&format!("backup.url=file://{}", archive.display()));
+    let [orders] = cluster.members[0].serve_keyspaces(["orders"]);
+    cluster.bootstrap().await;
+    fs::write(cluster.directory.path().join("password"), "secret").expect("written");
+    run(&cluster, "keyspace create orders --home region-1 --root-password-file password").await;
+
+    let save = "snapshot save orders.snap --user root:secret -o json";
+    let mut command = synod_command();
+    command.args(words(save)).current_dir(cluster.directory.path());
+    command.env("SYNOD_ENDPOINTS", format!("127.0.0.1:{}", cluster.members[0].http));
+    command.env("ETCDCTL_ENDPOINTS", format!("127.0.0.1:{orders}"));
+    let attempt = async || Some(command.output().expect("it runs")).filter(|output| output.status.success());
+    let saved = json_output(&cluster.until("the backup is saved", attempt).await);
+    let default = json_output(&synod(&cluster, &words("snapshot save default.snap -o json")).await);
+    assert_ne!(saved["cluster_id"], default["cluster_id"]);
+
+    run(&cluster, "backup verify").await;
+    for (line, reason) in [
+        ("snapshot save x --user root:secret", "are for client ports"),
+        ("snapshot save x --keyspace orders --password secret", "cannot be used"),
+        ("snapshot save x --identity key", "--recipient"),
+        ("snapshot restore default.snap --keyspace default --home mars", "omit --home"),
+        ("backup restore default --keyspace default --home region-1", "omit --home"),
+        ("backup restore --all --out all --skip odrers", "names no keyspace"),
+    ] {
+        let output = synod(&cluster, &words(line)).await;
+        assert!(!output.status.success() && output_text(&output).contains(reason), "{line}: {output:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_files_are_private_whatever_the_umask() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], "[backup]\ninterval = \"100ms\"\n");
     let out = cluster.directory.path().join("out");

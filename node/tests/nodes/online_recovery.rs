@@ -7,6 +7,7 @@ mod rejoin;
 mod repeats;
 mod revisions;
 mod space;
+mod spared_archive;
 
 use std::time::Duration;
 

@@ -3,6 +3,7 @@
 mod coverage;
 mod omissions;
 mod planned;
+mod protection;
 
 use std::path::{Path, PathBuf};
 

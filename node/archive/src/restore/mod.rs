@@ -5,6 +5,7 @@
 //!                                  └─▶ backup file ─▶ `synod snapshot restore`
 //! ```
 
+mod catalogue;
 mod dating;
 mod drill;
 mod error;
@@ -25,6 +26,7 @@ use storage::machine::{AdoptedPlacement, GoalRecord, Keyspaces};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
+pub use catalogue::Catalogue;
 pub use drill::{Comparison, StateHash};
 pub use error::RestoreError;
 pub use plan::Target;

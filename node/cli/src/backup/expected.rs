@@ -136,9 +136,18 @@ impl ExpectedHistory {
 /// Failing uploads only cause a warning, because the end of the archive is then the best state that there is.
 pub(super) fn check_latest(live: &LiveCluster<'_>, reader: &ArchiveReader, history: &History) -> anyhow::Result<()> {
     let (name, url) = (&history.id().keyspace, reader.bucket().url());
-    let keyspace = live.served().into_iter().flatten().find(|one| one.name == *name);
-    let warn = |error| eprintln!("warning: cannot check that this is the latest archive of {name}: {error:#}");
-    let expected = keyspace.and_then(|keyspace| ExpectedHistory::fetch(live, keyspace).map_err(warn).ok());
+    let warn = |error: String| eprintln!("warning: cannot check that this is the latest archive of {name}: {error}");
+    let keyspace = match live.served() {
+        Ok(mut all) => all.find(|one| one.name == *name),
+        // A restore to a file needs no cluster.
+        Err(_) if live.default.is_err() => None,
+        Err(error) => {
+            warn(format!("{error:#}"));
+            None
+        }
+    };
+    let fetched = keyspace.map(|keyspace| ExpectedHistory::fetch(live, keyspace));
+    let expected = fetched.and_then(|fetched| fetched.map_err(|error| warn(error.to_string())).ok());
     let Some((expected, _)) = expected.filter(|(expected, _)| is_same_archive(&expected.url, url)) else {
         return Ok(());
     };

@@ -97,7 +97,7 @@ impl ListArgs {
         for history in &archive.all {
             let id = history.id();
             if id.keyspace == DEFAULT && self.source.matches(id) && inventory.needs_catalogue(id) {
-                match catalogue::read(&archive.reader, history) {
+                match catalogue::read_for_listing(&archive.reader, history) {
                     Ok(keyspaces) => {
                         inventory.expect_catalogue(archive.reader.bucket().url(), id, &keyspaces);
                         catalogues.insert(id.cluster_id, keyspaces);

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Result, anyhow};
 use archive::{BucketUrl, HistoryId, RunningCluster};
-use client::admin::{AdminClient, calls};
+use client::admin::AdminClient;
 use client::admin_http::{in_keyspace, split_keyspace};
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use settings::keyspace::DEFAULT;
@@ -14,6 +14,7 @@ use storage::machine::{KeyspaceTombstone, PlacementBackup};
 
 use super::node_backup::NodeBackup;
 use crate::keyspace::PlacementChoice;
+use crate::keyspace_client::list_keyspaces;
 use crate::restore::{backup_choice, fetch_tombstone};
 
 /// The running cluster, as far as it has responded.
@@ -58,6 +59,12 @@ impl<'n> LiveCluster<'n> {
     /// Returns whether a keyspace has the log `id`, even a deleted one.
     pub(super) fn has_log(&self, id: u64) -> bool {
         self.keyspaces.iter().flatten().any(|keyspace| keyspace.id == Some(id))
+    }
+
+    /// Returns whether the cluster has listed its keyspaces, and none has this name.
+    pub(super) fn lacks(&self, name: &str) -> bool {
+        let all = self.keyspaces.as_ref();
+        all.is_ok_and(|all| all.iter().all(|keyspace| keyspace.name != name))
     }
 
     /// Returns whether a replica of the keyspace with the log `id` is open.
@@ -163,7 +170,7 @@ pub(super) fn describe_successor(url: Option<String>) -> String {
 }
 
 fn fetch_keyspaces(nodes: &Endpoints) -> Result<Vec<KeyspaceStatus>> {
-    Ok(AdminClient::anonymous(nodes).send(&calls::list_keyspaces())?)
+    list_keyspaces(&mut AdminClient::anonymous(nodes))
 }
 
 /// Returns whether `text` is a spelling of `url`.

@@ -33,7 +33,8 @@ impl<'a> Omissions<'a> {
         }
     }
 
-    /// Names the archived keyspaces that the cluster did not serve at `time`, when it had this catalogue.
+    /// Names the archived keyspaces that the cluster did not serve at `time`, when it had this catalogue. Fails if
+    /// `--skip` names an unknown one.
     pub(super) fn report_unserved(
         &self,
         reader: &ArchiveReader,
@@ -41,6 +42,14 @@ impl<'a> Omissions<'a> {
         catalogue: &Keyspaces,
         time: Timestamp,
     ) -> Result<()> {
+        // A misspelt name would restore the keyspace that was to be left out.
+        for name in &self.args.skip {
+            let is_archived = histories.iter().any(|history| history.id().keyspace == *name);
+            ensure!(
+                is_archived || catalogue.catalogue.contains_key(name),
+                "--skip {name} names no keyspace of the archived cluster: see `synod backup list`"
+            );
+        }
         for history in histories.iter().filter(|history| history.id().keyspace != DEFAULT) {
             let id = history.id();
             let (name, entry) = (&id.keyspace, catalogue.catalogue.get(&id.keyspace));

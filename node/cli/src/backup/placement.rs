@@ -83,7 +83,7 @@ impl RestorePlacement {
         if let Some(home) = self.home.as_deref().filter(|home| !can_lead(live.newest(), home)) {
             bail!("no member in the region {home} can lead: `synod member list` shows the regions");
         }
-        let Some(present) = nodes.find(name) else {
+        let Some(present) = nodes.look_up(name)? else {
             return Ok(DestinationState::New);
         };
         if present.deleted.is_some() {
@@ -128,6 +128,22 @@ impl RestorePlacement {
         Ok(choice)
     }
 
+    /// Returns the placement that the options state.
+    pub(super) fn given(&self) -> PlacementChoice {
+        self.options.choice()
+    }
+
+    /// Fails if the keyspace `name` exists with another home region or quorum system than the options state.
+    pub(super) fn check_existing(&self, admin: &AdminTarget, name: &str, placement: &PlacementChoice) -> Result<()> {
+        let is_stated = self.home.is_some() || self.system.is_some();
+        if !is_stated || admin.nodes().look_up(name)?.is_none() {
+            return Ok(());
+        }
+        let spec = KeyspaceSpec::restore_target(name, self.home.as_deref(), self.system.as_deref(), &self.accept);
+        let placement = placement.clone();
+        KeyspaceSpec { placement, ..spec }.create(admin)
+    }
+
     /// Fails if `--home` is outside the regions.
     pub(super) fn check_home(&self, choice: &PlacementChoice) -> Result<()> {
         if let Some(home) = self.home.as_deref().filter(|home| !allows(choice.regions(), home)) {
@@ -145,7 +161,7 @@ impl RestorePlacement {
         archived: &ArchivedSettings,
         placement: PlacementChoice,
     ) -> Result<()> {
-        if admin.nodes().find(name).is_none() {
+        if admin.nodes().look_up(name)?.is_none() {
             self.create_missing(admin, name, archived, placement)?;
         }
         self.apply_goal_limit_and_reads(admin, name, archived);
@@ -301,7 +317,7 @@ impl RestorePlacement {
 /// Returns the placement of a keyspace that had none. An existing keyspace keeps its own, unless `given` states one.
 pub(super) fn resolve_unplaced(admin: &AdminTarget, name: &str, mut given: PlacementChoice) -> Result<PlacementChoice> {
     let nodes = admin.nodes();
-    if nodes.find(name).is_none() {
+    if nodes.look_up(name)?.is_none() {
         given.regions.get_or_insert_default();
     }
     given.check_restore_target(name, &nodes)?;

@@ -111,7 +111,10 @@ impl RestoreArgs {
             return super::cluster::restore(self, &live, &reader);
         };
         let mut histories = self.source.select(&reader, Some(name), live.running())?;
-        let tombstone = live.tombstone(name);
+        let tombstone = match self.to {
+            Some(_) => live.tombstone(name),
+            None => fetch_tombstone(&self.admin.nodes, name)?,
+        };
         if histories.len() > 1
             && self.keyspace.as_ref() == Some(name)
             && let Ok((_, log)) = NodeBackup::fetch(&self.admin.nodes, name)
@@ -142,15 +145,16 @@ impl RestoreArgs {
         if let Some(successor) = live.successor(reader.bucket().url(), history.id()) {
             eprintln!("warning: this archive lacks the newest changes, because {name} {successor}");
         }
+        let ends = ProtectionReader::new(self, &live, &reader);
         if self.target() == Target::Latest {
-            super::catalogue::warn_if_superseded(&live, &reader, history);
+            ends.warn_if_superseded(history.id());
             final_upload::wait(&tombstone, &reader, history)?;
             if self.keyspace.as_ref() != Some(name) {
                 super::expected::check_latest(&live, &reader, history)?;
             }
         }
         let restored = match (&self.keyspace, &self.to) {
-            (Some(new), _) => self.restore_into(new, bump, &live, &reader, history)?,
+            (Some(new), _) => self.restore_into(new, bump, &live, &reader, history, &ends)?,
             (None, file) => {
                 let (live, reader) = (&live, &reader);
                 let restored = self.rebuild(
@@ -189,8 +193,7 @@ impl RestoreArgs {
 
     /// Adds the last placement of the selected keyspace if it is purged, so that its own URL is still found.
     fn add_purged_placement(&self, live: &mut LiveCluster<'_>) -> Result<()> {
-        let is_purged = |name: &&String| live.default.is_ok() && self.admin.nodes().find(name).is_none();
-        let Some(name) = self.name.as_ref().filter(is_purged) else {
+        let Some(name) = self.name.as_ref().filter(|name| live.lacks(name)) else {
             return Ok(());
         };
         let tombstone = match fetch_tombstone(&self.admin.nodes, name) {
@@ -243,9 +246,12 @@ impl RestoreArgs {
         live: &LiveCluster<'_>,
         reader: &ArchiveReader,
         history: &History,
+        ends: &ProtectionReader<'_>,
     ) -> Result<RestoredKeyspace> {
         let access = self.access.load()?;
         self.placement.check_keyspace(&self.admin, name, None)?;
+        // Without that list, a placed keyspace would look like one without a placement.
+        live.served().map(drop)?;
         let dir = work_directory(self.work_dir.as_deref())?;
         let file = dir.path().join("restored.snap");
         let restored = self.rebuild(live, reader, history, &file)?;
@@ -257,22 +263,11 @@ impl RestoreArgs {
             live.placement(id),
         );
         let is_known = tombstone.ids.contains(&id.id) || live.has_log(id.id);
-        let needs_catalogue = !is_known && id.keyspace != DEFAULT;
-        let catalogue = needs_catalogue.then(|| super::catalogue::read_last(reader, id));
-        let catalogue = catalogue.and_then(Result::ok);
-        let ends = ProtectionReader {
-            live,
-            reader,
-            target: self.target(),
-            work_dir: dir.path(),
-            catalogue: catalogue.as_deref(),
-        };
         let last = ends.read(history, &restored.settings);
-        let archived = last.placement.or(archived);
         let inherited = if is_known {
-            present.or(archived)
+            present.or(last.adopted()).or(archived)
         } else {
-            archived.or(present)
+            ends.find_placement(id, &last, archived)?.or(present)
         };
         let placement = self.placement.resolve(&self.admin, name, inherited)?;
         self.placement.check_home(&placement)?;
@@ -290,6 +285,9 @@ impl RestoreArgs {
         let state = self.placement.check_keyspace(&self.admin, name, Some(&steps))?;
         if state == (DestinationState::Restored { is_written: true }) {
             return Err(not_empty(name).context("this restore was completed earlier, and clients have written since"));
+        }
+        if !matches!(state, DestinationState::Restored { .. }) {
+            self.placement.check_existing(&self.admin, name, &placement)?;
         }
         let command = PrintedCommand::current("restore").pinned(id, self.target(), &restored);
         eprintln!("if this is interrupted, resume it with: {command}");

@@ -1,7 +1,10 @@
-//! Tests that no command has other connection flags than the shared ones, except for the reasons listed here.
+//! Tests that no command has other connection flags than the shared ones, except for the reasons listed here, and
+//! that none accepts a flag in order to drop it.
 
 use std::time::Duration;
 
+use clap::builder::{OsStringValueParser, Resettable};
+use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, Args, Command, CommandFactory};
 
 use super::explicit_timeout;
@@ -120,4 +123,52 @@ fn a_timeout_is_explicit_only_if_the_command_line_has_it() {
         let line = format!("migrate etcd:2379 --keyspace orders --timeout 2s {flag} 10s");
         assert_eq!(timeout(&line), Some(Duration::from_secs(10)), "{line}");
     }
+}
+
+/// Returns `command` without the arguments that it always needs, and without checks of values.
+fn relax(command: Command) -> Command {
+    let groups = Vec::from_iter(command.get_groups().map(|group| group.get_id().clone()));
+    let command = command.no_binary_name(true).subcommand_required(false).mut_args(|arg| {
+        let arg = arg.required(false).required_unless_present(Resettable::Reset);
+        match arg.get_action().takes_values() {
+            true => arg.env(None).value_parser(OsStringValueParser::new()),
+            false => arg.env(None),
+        }
+    });
+    (groups.iter()).fold(command, |command, id| command.mut_group(id, |group| group.required(false)))
+}
+
+/// Adds the pairs of flags that `command` accepts, although the first lacks another flag that it requires.
+fn find_waived_requirements(name: &str, command: &Command, faults: &mut Vec<String>) {
+    for sub in command.get_subcommands() {
+        find_waived_requirements(&format!("{name} {}", sub.get_name()), sub, faults);
+    }
+    let mut command = relax(command.clone());
+    let flags = Vec::from_iter(command.get_arguments().filter_map(|arg| {
+        let value = if arg.get_action().takes_values() { "=1" } else { "" };
+        let is_first_positional = command.get_positionals().next() == Some(arg);
+        (arg.get_long().map(|long| format!("--{long}{value}"))).or(is_first_positional.then(|| "1".to_owned()))
+    }));
+    for flag in &flags {
+        let error = command.try_get_matches_from_mut([flag]).err();
+        let Some(error) = error.filter(|error| error.kind() == ErrorKind::MissingRequiredArgument) else {
+            continue;
+        };
+        let missing = error.get(ContextKind::InvalidArg).expect("a list").to_string();
+        let missing = Vec::from_iter(missing.split([' ', ',', '|', '<', '>']));
+        for other in &flags {
+            let is_missing = missing.contains(&other.trim_end_matches("=1"));
+            if !is_missing && command.try_get_matches_from_mut([flag, other]).is_ok() {
+                faults.push(format!("{name} {flag} {other}"));
+            }
+        }
+    }
+}
+
+/// clap waives `requires` if the required flag conflicts with one that is given. The command would then ignore a flag.
+#[test]
+fn no_flag_is_accepted_without_the_flag_that_it_requires() {
+    let mut faults = Vec::new();
+    find_waived_requirements("synod", &CommandLine::command(), &mut faults);
+    assert!(faults.is_empty(), "these flags need conflicts_with:\n{}", faults.join("\n"));
 }

@@ -1,7 +1,7 @@
 //! `synod keyspace create`. Restores and migrations also use this code to create their keyspace.
 
 use admin_api::keyspaces::KeyspaceRequest;
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use base::shell::quote;
 use clap::Args;
 use client::admin::calls;
@@ -94,7 +94,7 @@ impl CreateArgs {
             accept: &self.accept,
             dry_run: self.dry_run,
         };
-        if let Some(present) = nodes.find(name) {
+        if let Some(present) = nodes.look_up(name)? {
             if let Some(other) = present
                 .goal
                 .filter(|goal| (goal.survive, goal.adapt) != (survive, adapt))
@@ -197,7 +197,15 @@ impl<'a> KeyspaceSpec<'a> {
         if self.for_restore {
             self.placement.check_restore_target(name, &nodes)?;
         }
-        let present = nodes.find(name);
+        let present = nodes.look_up(name)?;
+        if self.for_restore && name == DEFAULT {
+            ensure!(
+                present.is_some_and(|present| self.matches(&present)),
+                "default has another home region or quorum system, and a restore changes neither: omit --home and \
+                 --system, and use `synod keyspace move` or `synod quorum apply`"
+            );
+            return Ok(());
+        }
         if let Some(present) = present.as_ref().filter(|present| present.deleted.is_none()) {
             self.placement.check_same(present)?;
         }
@@ -250,7 +258,7 @@ impl<'a> KeyspaceSpec<'a> {
             return Ok(());
         }
         let leader = nodes.wait_for_leader(name, None)?;
-        if let Some(created) = nodes.find(name) {
+        if let Some(created) = nodes.look_up(name)? {
             // The nodes may accept the request as a repetition, although a concurrent one had another placement.
             self.placement.check_same(&created)?;
             if created.restoring && !self.for_restore && self.protection.is_none() {

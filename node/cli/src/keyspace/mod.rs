@@ -172,7 +172,7 @@ impl MoveArgs {
         if self.dry_run {
             return self.preview(&nodes);
         }
-        let has_goal = nodes.find(&name).is_some_and(|shown| shown.goal.is_some());
+        let has_goal = nodes.look_up(&name)?.is_some_and(|shown| shown.goal.is_some());
         let live = has_goal.then(|| nodes.live(&name).ok()).flatten();
         let goal_problem = live.and_then(|live| live.most_current().goal.clone()?.problem);
         nodes.send(&KeyspaceRequest::Move { name, home })?;
@@ -183,7 +183,7 @@ impl MoveArgs {
                 "warning: the goal of {} was not met before the move: {problem}",
                 self.name
             );
-        } else if nodes.find(&self.name).is_some_and(|shown| shown.goal.is_some()) {
+        } else if nodes.look_up(&self.name)?.is_some_and(|shown| shown.goal.is_some()) {
             goal::wait_until_in_force(&nodes, &self.name, |status, _| status.home == self.home)?;
         }
         outcome::print_keyspaces(&nodes.admin, slice::from_ref(&self.name));

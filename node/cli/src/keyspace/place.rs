@@ -148,7 +148,7 @@ impl PlaceArgs {
         assessment: &AssessmentReport,
     ) -> Result<()> {
         // Whoever set the goal to survive a zone has accepted that one region may commit alone.
-        let goal = nodes.find(&self.name).and_then(|shown| shown.goal);
+        let goal = nodes.look_up(&self.name)?.and_then(|shown| shown.goal);
         let mut accept = self.accept.clone();
         accept.extend(
             goal.filter(|goal| goal.survive == Survive::Zone)

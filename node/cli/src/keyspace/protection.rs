@@ -104,7 +104,10 @@ impl Protection {
         let is_open = match &import {
             Some(import) => import.open,
             None if is_new => !self.restricts_access(),
-            None => !nodes.views(name).flatten().any(|shown| shown.restoring),
+            None => {
+                let mut views = nodes.look_up(name)?.into_iter().chain(nodes.views(name).flatten());
+                !views.any(|shown| shown.restoring)
+            }
         };
         if is_open {
             return self.apply_to_open(&nodes, name, created_with.unwrap_or(0));
@@ -185,7 +188,7 @@ impl Protection {
                 &format!("{name} already accepts clients, so its password is not changed"),
             );
         }
-        let shown = nodes.find(name);
+        let shown = nodes.look_up(name)?;
         if self.own_ca && shown.as_ref().is_some_and(|shown| !shown.own_client_ca) {
             let text = format!("WARNING: until now, {name} was open to the same clients as default");
             print_step("warning", &text);
@@ -243,7 +246,7 @@ pub(super) fn describe_closed(name: &str) -> String {
 /// Returns a sender that also tries the other members, because the given nodes may be outside the keyspace's regions.
 fn replica_sender<'a>(nodes: &KeyspaceClient<'_>, name: &'a str) -> Result<ImportStepSender<'a>> {
     let mut endpoints = nodes.admin.endpoints.clone();
-    if nodes.find(name).is_none_or(|shown| shown.placement.is_some()) {
+    if nodes.look_up(name)?.is_none_or(|shown| shown.placement.is_some()) {
         let live = ClusterStatus::fetch_all(&nodes.admin)?;
         endpoints.extend(live.nodes.into_iter().map(|(endpoint, _)| endpoint));
     }

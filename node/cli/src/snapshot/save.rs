@@ -1,6 +1,7 @@
 //! `synod snapshot save`: backs up keyspaces. A client port gives access to its own keyspace, and the admin port to all
 //! keyspaces.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use settings::{parse_duration, permissions};
 
 use super::all_keyspaces::{check_region, list_keyspaces};
 use super::download::{Destination, FetchBackup, Origin, SavedBackup, is_output_error, try_endpoints};
-use super::source::{Source, choose_admin_ports, choose_source};
+use super::source::{LoginSource, Source, choose_admin_ports, choose_source};
 use super::{bucket, client_port};
 use crate::backup_summary::{print_summary, summary_json};
 use crate::bucket_flags::BucketFlags;
@@ -32,8 +33,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("named").args(["keyspace", "all_keyspaces"]).conflicts_with("user"))]
-#[command(mut_arg("identity", |unused| unused.hide(true).env(None::<&str>)))]
+#[command(group = ArgGroup::new("named").args(["keyspace", "all_keyspaces"]).conflicts_with_all(["user", "password"]))]
+#[command(mut_arg("identity", |unused| unused.hide(true).env(None::<&str>).value_parser(reject_identity)))]
 pub(super) struct SaveArgs {
     /// The file or URL to write; must not exist
     #[arg(required_unless_present = "into", conflicts_with = "all_keyspaces")]
@@ -46,8 +47,8 @@ pub(super) struct SaveArgs {
     #[arg(long, value_name = "NUMBER", requires = "into", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
     /// Addresses of nodes, comma-separated: client addresses (listen.clients), or admin addresses (listen.http) with
-    /// --keyspace or --all-keyspaces [default: SYNOD_CLIENT_ENDPOINTS, SYNOD_ENDPOINTS, ETCDCTL_ENDPOINTS or
-    /// 127.0.0.1:2379; for admin addresses SYNOD_ENDPOINTS or 127.0.0.1:7480]
+    /// --keyspace or --all-keyspaces [default: SYNOD_CLIENT_ENDPOINTS, SYNOD_ENDPOINTS unless --user is given,
+    /// ETCDCTL_ENDPOINTS or 127.0.0.1:2379; for admin addresses SYNOD_ENDPOINTS or 127.0.0.1:7480]
     #[arg(long, alias = "endpoint", value_name = "HOST:PORT", value_delimiter = ',')]
     endpoints: Vec<String>,
     /// Saves every keyspace into DIR/NAME, through the admin port. If one fails, the others are still saved
@@ -91,7 +92,7 @@ impl SaveArgs {
         let source = match (&self.into, &self.keyspace) {
             (Some(dir), _) if self.all_keyspaces => return self.save_all(&admin_ports()?, dir, recipients),
             (_, Some(name)) => Source::AdminPorts(keyspace_endpoints(&admin_ports()?, name)?),
-            (_, None) => choose_source(&self.endpoints, &endpoints_in),
+            (_, None) => choose_source(&self.endpoints, self.login_source(), &endpoints_in)?,
         };
 
         let fetch = |destination: &Destination| match &source {
@@ -108,6 +109,16 @@ impl SaveArgs {
         };
         print_summary(&saved.summary);
         Ok(())
+    }
+
+    fn login_source(&self) -> LoginSource {
+        if self.login.user.is_some() || self.login.password.is_some() {
+            return LoginSource::Flag;
+        }
+        match std::env::var_os("ETCDCTL_USER") {
+            Some(user) if !user.is_empty() => LoginSource::Variable,
+            _ => LoginSource::None,
+        }
     }
 
     /// Adds a backup to a directory, and removes the oldest ones of its store beyond `--keep`.
@@ -250,6 +261,11 @@ impl SaveArgs {
         }
         Ok(())
     }
+}
+
+/// Whoever passes a private key expects encryption, which it does not provide.
+fn reject_identity(_: &str) -> Result<OsString, &'static str> {
+    Err("a private key encrypts nothing: pass its public key with --recipient")
 }
 
 /// Removes the oldest backups beyond `keep` of the store from which a backup was just saved, and returns them.

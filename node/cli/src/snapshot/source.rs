@@ -25,15 +25,41 @@ pub(super) enum Source {
 )]
 pub(super) struct NoAdminEndpointsError(&'static str);
 
+/// A login was given, but only admin ports are named. They would save `default`, whichever keyspace has that user.
+#[derive(Debug, PartialEq, Eq, Error)]
+#[error(
+    "--user and --password are for client ports, but {ENDPOINTS_VARIABLE} has admin addresses: name the keyspace's \
+     client addresses in --endpoints, or replace the login with --keyspace NAME"
+)]
+pub(super) struct NoClientEndpointsError;
+
+/// Where a command has a login for client ports.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(super) enum LoginSource {
+    None,
+    /// `ETCDCTL_USER`, which a shell may have only for etcdctl.
+    Variable,
+    Flag,
+}
+
 /// Returns the source of a command that names no keyspace. `given` is the value of `--endpoints`.
-pub(super) fn choose_source(given: &[String], environment: Environment<'_>) -> Source {
+pub(super) fn choose_source(
+    given: &[String],
+    login: LoginSource,
+    environment: Environment<'_>,
+) -> Result<Source, NoClientEndpointsError> {
     if !given.is_empty() {
-        return Source::ClientPorts(given.to_vec());
+        return Ok(Source::ClientPorts(given.to_vec()));
     }
-    (environment(CLIENT_ENDPOINTS_VARIABLE).map(Source::ClientPorts))
-        .or_else(|| environment(ENDPOINTS_VARIABLE).map(Source::AdminPorts))
-        .or_else(|| environment(ETCDCTL_VARIABLE).map(Source::ClientPorts))
-        .unwrap_or_else(|| Source::ClientPorts(vec![DEFAULT_CLIENT_ENDPOINT.to_owned()]))
+    if let Some(endpoints) = environment(CLIENT_ENDPOINTS_VARIABLE) {
+        return Ok(Source::ClientPorts(endpoints));
+    }
+    match (environment(ENDPOINTS_VARIABLE), environment(ETCDCTL_VARIABLE), login) {
+        (Some(_), None, LoginSource::Flag) => Err(NoClientEndpointsError),
+        (Some(admin), None, _) | (Some(admin), _, LoginSource::None) => Ok(Source::AdminPorts(admin)),
+        (_, Some(clients), _) => Ok(Source::ClientPorts(clients)),
+        (None, None, _) => Ok(Source::ClientPorts(vec![DEFAULT_CLIENT_ENDPOINT.to_owned()])),
+    }
 }
 
 /// Returns the endpoints of a command that names keyspaces.
@@ -77,10 +103,25 @@ mod tests {
         ] {
             // Each variable has its own name as its value.
             let environment = |name: &str| set.contains(&name).then(|| list(name));
-            assert_eq!(choose_source(&[], &environment), source, "{set:?}");
+            assert_eq!(choose_source(&[], LoginSource::None, &environment), Ok(source), "{set:?}");
             assert_eq!(choose_admin_ports(&[], &environment), admin_ports, "{set:?}");
-            assert_eq!(choose_source(&list("flag"), &environment), ClientPorts(list("flag")));
+            assert_eq!(choose_source(&list("flag"), LoginSource::Flag, &environment), Ok(ClientPorts(list("flag"))));
             assert_eq!(choose_admin_ports(&list("flag"), &environment), Ok(list("flag")));
+        }
+    }
+
+    #[test]
+    fn a_login_selects_client_ports() {
+        let (admin, etcdctl) = ("SYNOD_ENDPOINTS", "ETCDCTL_ENDPOINTS");
+        let list = |endpoint: &str| vec![endpoint.to_owned()];
+        for (set, login, source) in [
+            (&[admin, etcdctl][..], LoginSource::Flag, Ok(ClientPorts(list(etcdctl)))),
+            (&[admin, etcdctl], LoginSource::Variable, Ok(ClientPorts(list(etcdctl)))),
+            (&[admin], LoginSource::Flag, Err(NoClientEndpointsError)),
+            (&[admin], LoginSource::Variable, Ok(AdminPorts(list(admin)))),
+        ] {
+            let environment = |name: &str| set.contains(&name).then(|| list(name));
+            assert_eq!(choose_source(&[], login, &environment), source, "{set:?} {login:?}");
         }
     }
 }
