@@ -78,7 +78,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 impl Arguments {
     async fn move_leader(&self) -> Result<LeaderMoved> {
         if !self.admin_endpoints.is_empty() {
-            return Ok(self.move_at_admin_port(self.admin_endpoints.clone(), self.keyspace.clone())?);
+            return Ok(self.move_in_named_keyspace(self.admin_endpoints.clone())?);
         }
         let ClientEndpoints { addresses, source } = &self.endpoints;
         match (source, &self.keyspace, endpoints_in(ENDPOINTS_VARIABLE)) {

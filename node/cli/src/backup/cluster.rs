@@ -67,23 +67,19 @@ pub(super) fn restore(args: &RestoreArgs, live: &LiveCluster<'_>, reader: &Archi
     }
     // Every file is rebuilt and checked before anything changes.
     let rebuilt = rebuild_all(args, live, reader, &histories, dir.path(), &mut omissions)?;
-    let earlier = histories.first().filter(|_| args.target() != Target::Latest);
-    let catalogue = earlier.and_then(|history| super::catalogue::read_last(reader, history.id()).ok());
-    let ends = ProtectionReader {
-        live,
-        reader,
-        target: args.target(),
-        work_dir: dir.path(),
-        catalogue: catalogue.as_deref(),
-    };
+    let ends = ProtectionReader::new(args, live, reader);
     let mut checked = Vec::new();
     // `default` is checked first, because it tells whether this is the wrong cluster.
     for mut one in rebuilt.into_iter().rev() {
         let name = &one.name;
         let last = ends.read(&one.history, &one.restored.settings);
         // At the end of the archive, the catalogue is ahead of the keyspace's own log.
-        let later = last.placement.filter(|_| earlier.is_some());
-        let placement = match later.or(one.placement.take()) {
+        let mut placement = one.placement.take();
+        if args.target() != Target::Latest {
+            let found = ends.find_placement(one.history.id(), &last, placement);
+            placement = found.with_context(|| skip_advice(name))?;
+        }
+        let placement = match placement {
             None => resolve_unplaced(&args.admin, name, PlacementChoice::default()),
             archived => args.placement.resolve(&args.admin, name, archived),
         };

@@ -8,7 +8,6 @@ use clap::{ArgGroup, Args};
 use client::admin::calls;
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::placement::describe_regions;
-use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
 use storage::machine::{PlacementBackup, PlacementRule};
 
@@ -87,11 +86,7 @@ impl RestoreTarget {
             placement,
             ..KeyspaceSpec::restore_target(name, self.home.as_deref(), self.system.as_deref(), &self.accept)
         };
-        if name == DEFAULT {
-            wanted.placement.check_restore_target(name, &self.admin.nodes())?;
-        } else {
-            wanted.create(&self.admin)?;
-        }
+        wanted.create(&self.admin)?;
         if let Some(target) = self.admin.nodes().find(name) {
             report_omitted_settings(&steps.omitted, &target);
         }
