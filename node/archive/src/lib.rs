@@ -45,8 +45,8 @@ pub use format::{Descriptor, FORMAT, FormatError, HistoryId, Mark, Point, Segmen
 pub use history::History;
 pub use lineage::{Lineage, LineageState, RunningCluster};
 pub use restore::{
-    ArchiveReader, ArchivedSettings, Catalogue, Comparison, Progress, RestoreError, RestoredKeyspace, StateHash, Target,
-    Verification, private_directory,
+    ArchiveReader, ArchivedSettings, Catalogue, Comparison, Progress, RestoreError, RestoredKeyspace, StateHash,
+    Target, Verification, private_directory,
 };
 pub use temporary::remove_temporary_files_and_exit;
 pub use timeline::{Import, StoredObject, Timeline, Window};

@@ -248,7 +248,11 @@ async fn no_flag_of_a_backup_or_restore_is_dropped() {
     let [orders] = cluster.members[0].serve_keyspaces(["orders"]);
     cluster.bootstrap().await;
     fs::write(cluster.directory.path().join("password"), "secret").expect("written");
-    run(&cluster, "keyspace create orders --home region-1 --root-password-file password").await;
+    run(
+        &cluster,
+        "keyspace create orders --home region-1 --root-password-file password",
+    )
+    .await;
 
     let save = "snapshot save orders.snap --user root:secret -o json";
     let mut command = synod_command();
@@ -265,12 +269,21 @@ async fn no_flag_of_a_backup_or_restore_is_dropped() {
         ("snapshot save x --user root:secret", "are for client ports"),
         ("snapshot save x --keyspace orders --password secret", "cannot be used"),
         ("snapshot save x --identity key", "--recipient"),
-        ("snapshot restore default.snap --keyspace default --home mars", "omit --home"),
-        ("backup restore default --keyspace default --home region-1", "omit --home"),
+        (
+            "snapshot restore default.snap --keyspace default --home mars",
+            "omit --home",
+        ),
+        (
+            "backup restore default --keyspace default --home region-1",
+            "omit --home",
+        ),
         ("backup restore --all --out all --skip odrers", "names no keyspace"),
     ] {
         let output = synod(&cluster, &words(line)).await;
-        assert!(!output.status.success() && output_text(&output).contains(reason), "{line}: {output:?}");
+        assert!(
+            !output.status.success() && output_text(&output).contains(reason),
+            "{line}: {output:?}"
+        );
     }
 }
 

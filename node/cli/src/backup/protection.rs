@@ -103,7 +103,9 @@ impl<'a> ProtectionReader<'a> {
         }
 
         let entry = match self.catalogue(id) {
-            Ok(Some(catalogue)) => catalogue.placement(id).map_or(CatalogueEntry::Unlisted, CatalogueEntry::Listed),
+            Ok(Some(catalogue)) => catalogue
+                .placement(id)
+                .map_or(CatalogueEntry::Unlisted, CatalogueEntry::Listed),
             Ok(None) => CatalogueEntry::Missing,
             Err(reason) => CatalogueEntry::Unreadable(reason.clone()),
         };
@@ -224,7 +226,11 @@ mod tests {
             (Missing, Some(&placed), Ok(placed.clone())),
             (Missing, Some(&unplaced), Err(MissingCatalogue)),
             (Missing, None, Err(UnreadableEnd)),
-            (Unreadable("cold".into()), Some(&unplaced), Err(UnreadableCatalogue("cold".into()))),
+            (
+                Unreadable("cold".into()),
+                Some(&unplaced),
+                Err(UnreadableCatalogue("cold".into())),
+            ),
         ] {
             assert_eq!(choose_rule(entry, adopted), expected, "the copy may leave its regions");
         }

@@ -135,7 +135,9 @@ fn relax(command: Command) -> Command {
             false => arg.env(None),
         }
     });
-    (groups.iter()).fold(command, |command, id| command.mut_group(id, |group| group.required(false)))
+    (groups.iter()).fold(command, |command, id| {
+        command.mut_group(id, |group| group.required(false))
+    })
 }
 
 /// Adds the pairs of flags that `command` accepts, although the first lacks another flag that it requires.
@@ -170,5 +172,9 @@ fn find_waived_requirements(name: &str, command: &Command, faults: &mut Vec<Stri
 fn no_flag_is_accepted_without_the_flag_that_it_requires() {
     let mut faults = Vec::new();
     find_waived_requirements("synod", &CommandLine::command(), &mut faults);
-    assert!(faults.is_empty(), "these flags need conflicts_with:\n{}", faults.join("\n"));
+    assert!(
+        faults.is_empty(),
+        "these flags need conflicts_with:\n{}",
+        faults.join("\n")
+    );
 }

@@ -103,9 +103,16 @@ mod tests {
         ] {
             // Each variable has its own name as its value.
             let environment = |name: &str| set.contains(&name).then(|| list(name));
-            assert_eq!(choose_source(&[], LoginSource::None, &environment), Ok(source), "{set:?}");
+            assert_eq!(
+                choose_source(&[], LoginSource::None, &environment),
+                Ok(source),
+                "{set:?}"
+            );
             assert_eq!(choose_admin_ports(&[], &environment), admin_ports, "{set:?}");
-            assert_eq!(choose_source(&list("flag"), LoginSource::Flag, &environment), Ok(ClientPorts(list("flag"))));
+            assert_eq!(
+                choose_source(&list("flag"), LoginSource::Flag, &environment),
+                Ok(ClientPorts(list("flag")))
+            );
             assert_eq!(choose_admin_ports(&list("flag"), &environment), Ok(list("flag")));
         }
     }

@@ -37,7 +37,11 @@ async fn a_keyspace_that_has_lost_nothing_keeps_its_backup_window() {
     let (late, later_start) = put_archived_near(&cluster, near).await;
     assert_eq!(later_start, window_start);
 
-    run(&cluster, &format!("backup restore near --revision {early} --out early.snap")).await;
+    run(
+        &cluster,
+        &format!("backup restore near --revision {early} --out early.snap"),
+    )
+    .await;
     let list = run(&cluster, "backup list").await;
     assert!(list.contains(&format!("stay in {url}/test-{old}/near-")), "{list}");
     run(&cluster, "backup verify").await;

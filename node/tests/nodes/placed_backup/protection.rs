@@ -21,7 +21,10 @@ async fn the_last_placement_is_read_from_a_large_archive_and_never_guessed() {
     old.run("backup verify").await;
     // These placements end the archives, so only `default` has them.
     for name in ["orders", "purged"] {
-        old.run(&format!("keyspace place {name} --regions region-1 --backup none {ACCEPT}")).await;
+        old.run(&format!(
+            "keyspace place {name} --regions region-1 --backup none {ACCEPT}"
+        ))
+        .await;
     }
     old.run("keyspace delete purged").await;
     old.run("keyspace purge purged").await;
@@ -52,6 +55,10 @@ async fn the_last_placement_is_read_from_a_large_archive_and_never_guessed() {
     assert_refused("the archive of default cannot be read").await;
     fs::remove_dir_all(default).expect("removed");
     assert_refused("the archive of default is missing").await;
-    new.run(&format!("{} --regions region-1 --backup none", restore("orders", "copy"))).await;
+    new.run(&format!(
+        "{} --regions region-1 --backup none",
+        restore("orders", "copy")
+    ))
+    .await;
     assert_eq!(new.placement("copy").await, json!([["region-1"], "none"]));
 }
