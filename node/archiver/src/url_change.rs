@@ -278,7 +278,8 @@ impl Archiver {
     /// H8: a follower has not compared its keys with the archive yet.
     async fn check_recipients(&self, history: &History) -> Result<(), ArchiverError> {
         let bases = Timeline::new(history.bases().await?, Vec::new());
-        let differ = super::encryption::have_recipients_changed(&self.destination, history, &bases).await?;
+        let differ =
+            super::encryption::have_recipients_changed(&self.source, &self.destination, history, &bases).await?;
         self.chain.check_recipients(&self.source, history, differ)
     }
 }

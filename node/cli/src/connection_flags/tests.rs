@@ -131,8 +131,8 @@ fn relax(command: Command) -> Command {
     let command = command.no_binary_name(true).subcommand_required(false).mut_args(|arg| {
         let arg = arg.required(false).required_unless_present(Resettable::Reset);
         match arg.get_action().takes_values() {
-            true => arg.env(None).value_parser(OsStringValueParser::new()),
-            false => arg.env(None),
+            true => arg.env(None::<&str>).value_parser(OsStringValueParser::new()),
+            false => arg.env(None::<&str>),
         }
     });
     (groups.iter()).fold(command, |command, id| {
