@@ -53,7 +53,7 @@ async fn a_keyspace_that_has_lost_nothing_keeps_its_backup_window() {
     let own = format!("--backup-url file://{}", moved.path().display());
     run(&cluster, &place.replace("--backup cluster", &own)).await;
     put_archived_near(&cluster, near).await;
-    let restore = format!("backup restore near --revision {late} --previous-url {url} --out previous.snap");
+    let restore = format!("backup restore near --revision {early} --previous-url {url} --out previous.snap");
     run_until(&cluster, &words(&restore), "checksum").await;
 
     cluster.members[0].kill();

@@ -9,8 +9,16 @@ use crate::keyspaces::put_with_retry;
 use crate::support::admin::{run_failing, words};
 use crate::support::put;
 
-/// More segments than `synod backup list` replays.
-const MANY_SEGMENTS: usize = 2001;
+/// Together with their keys, these values exceed what `synod backup list` replays.
+const VALUES: u64 = 64;
+const VALUE_BYTES: usize = 1 << 20;
+
+/// Returns a value that cannot be compressed.
+fn noise(seed: u64) -> Vec<u8> {
+    let next = |state: &u64| Some(state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
+    let states = std::iter::successors(Some(seed), next);
+    states.map(|state| state.to_be_bytes()[0]).take(VALUE_BYTES).collect()
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_placement_is_read_from_a_large_archive_and_never_guessed() {
@@ -28,15 +36,14 @@ async fn the_last_placement_is_read_from_a_large_archive_and_never_guessed() {
     }
     old.run("keyspace delete purged").await;
     old.run("keyspace purge purged").await;
-    let revision = put_with_retry(&old.cluster, old.cluster.members[0].clients, put("k", "v")).await;
+    let mut revision = 0;
+    for number in 0..VALUES {
+        let mut request = put(&number.to_string(), "");
+        request.value = noise(number).into();
+        revision = put_with_retry(&old.cluster, old.cluster.members[0].clients, request).await;
+    }
     old.await_archived("default", "cluster", revision).await;
     old.cluster.members[0].stop();
-
-    // Segments beyond a gap make the archive large, and leave its last window as it is.
-    let default = directories(&old.archives.path().join("cluster"), "default").remove(0);
-    for slot in (1_000_000..).take(MANY_SEGMENTS) {
-        fs::write(default.join(format!("log/{slot:020}-{slot:020}.seg")), "").expect("written");
-    }
 
     let (new, url) = (Node::start(true).await, old.url("cluster"));
     let restore = |name, copy| format!("backup restore {name} --url {url} --revision 1 --keyspace {copy} {ACCEPT}");
@@ -49,6 +56,7 @@ async fn the_last_placement_is_read_from_a_large_archive_and_never_guessed() {
         let text = run_failing(&new.cluster, &words(&restore("orders", "copy"))).await;
         assert!(text.contains(reason) && text.contains("--all-nodes"), "{text}");
     };
+    let default = directories(&old.archives.path().join("cluster"), "default").remove(0);
     for base in fs::read_dir(default.join("bases")).expect("a directory") {
         fs::write(base.expect("an entry").path(), "").expect("truncated");
     }
