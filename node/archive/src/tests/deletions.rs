@@ -96,7 +96,11 @@ async fn delete(url: &str, faults: &[Fault]) -> Result<(), BucketErrorKind> {
     let options = BucketOptions {
         endpoint: Some(endpoint),
         max_retries: Some(2),
-        variables: Some(variables.map(|(name, value)| (name.into(), value.into())).into()),
+        variables: Some(
+            variables
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .into(),
+        ),
         ..BucketOptions::default()
     };
     let bucket = Bucket::open(&url.parse().unwrap(), &options).unwrap();

@@ -224,8 +224,23 @@ async fn a_window_that_an_older_node_has_begun_is_continued() {
 }
 
 #[tokio::test(start_paused = true)]
-#[should_panic(expected = "a restore could select the partitioned side")]
+async fn a_log_that_may_have_lost_writes_leaves_its_directory_to_the_lost_side() {
+    recover_with_possible_loss().await;
+}
+
+#[tokio::test(start_paused = true)]
+#[should_panic(expected = "both sides use one directory")]
 async fn the_mutant_that_continues_after_a_loss_is_detected() {
     ACTIVE.set(Some(ArchiverMutant::LossIgnored));
-    recover_beside_a_partitioned_side().await;
+    recover_with_possible_loss().await;
+}
+
+async fn recover_with_possible_loss() {
+    let cluster = start().await;
+    cluster.fence(0x10, 0);
+    resume_with_loss(&cluster);
+    write_segments(&cluster, 3).await;
+    let id = cluster.history().id().clone();
+    let located = History::locate(cluster.store.reliable_bucket(), id.clone()).await;
+    assert_eq!(located.unwrap().directory(), &id, "both sides use one directory");
 }
