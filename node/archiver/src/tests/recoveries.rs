@@ -164,7 +164,8 @@ async fn the_mutant_that_restarts_the_window_is_detected() {
 
 async fn recover_other_keyspaces() {
     let (mut cluster, mut replaced) = (start().await, BTreeSet::new());
-    let (first, window_start) = (cluster.log().revision(), cluster.status().window_start);
+    let first = cluster.log().revision();
+    let window_start = cluster.status().window_start;
     for recovery in [0x10, 0x20] {
         replaced.insert(cluster.history().id().cluster_id);
         // This write is not archived before the recovery.
@@ -178,7 +179,8 @@ async fn recover_other_keyspaces() {
         assert_eq!(cluster.status().window_start, window_start, "the window has restarted");
         assert_eq!(replaced_ids(&cluster).await, replaced);
     }
-    for revision in first..=cluster.log().revision() {
+    let last = cluster.log().revision();
+    for revision in first..=last {
         cluster.restore(Target::Revision(revision)).unwrap();
     }
     let first_base = cluster.store.keys(".snap").await;
@@ -218,6 +220,8 @@ async fn a_window_that_an_older_node_has_begun_is_continued() {
     let link = format!("{}/{:020}.json", own.chain_directory(), 0);
     own.bucket().put(&link, "{}".into()).await.unwrap();
     cluster.restart_all();
+    // The link names no writer, so the leader waits for one to answer its claim.
+    wait(4 * CHECK_SECONDS).await;
     write_segments(&cluster, 3).await;
     cluster.assert_archived().await;
     assert_eq!(cluster.history().directory(), own.id());

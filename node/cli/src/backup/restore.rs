@@ -63,7 +63,8 @@ pub(super) struct RestoreArgs {
     #[arg(long, conflicts_with_all = ["name", "keyspace", "revision", "slot", "id", "system"])]
     all: bool,
     /// Leaves out this keyspace; may be repeated
-    #[arg(long, value_name = "NAME", requires = "all", conflicts_with = "name")]
+    #[arg(long, value_name = "NAME", requires = "all")]
+    #[arg(conflicts_with_all = ["name", "keyspace", "revision", "slot", "id", "system"])]
     pub(super) skip: Vec<String>,
     #[command(flatten)]
     point: PointArgs,

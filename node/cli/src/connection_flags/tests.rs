@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, Resettable};
-use clap::error::{ContextKind, ErrorKind};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, Command, CommandFactory};
 
 use super::explicit_timeout;
@@ -156,10 +156,16 @@ fn find_waived_requirements(name: &str, command: &Command, faults: &mut Vec<Stri
         let Some(error) = error.filter(|error| error.kind() == ErrorKind::MissingRequiredArgument) else {
             continue;
         };
-        let missing = error.get(ContextKind::InvalidArg).expect("a list").to_string();
-        let missing = Vec::from_iter(missing.split([' ', ',', '|', '<', '>']));
+        let Some(ContextValue::Strings(missing)) = error.get(ContextKind::InvalidArg) else {
+            panic!("{name} {flag}: {error}");
+        };
+        let lacks_positional = missing.iter().any(|usage| !usage.contains("--"));
+        let missing = Vec::from_iter(missing.iter().flat_map(|usage| usage.split([' ', '|', '<', '>'])));
         for other in &flags {
-            let is_missing = missing.contains(&other.trim_end_matches("=1"));
+            let is_missing = match other.strip_prefix("--") {
+                Some(_) => missing.contains(&other.trim_end_matches("=1")),
+                None => lacks_positional,
+            };
             if !is_missing && command.try_get_matches_from_mut([flag, other]).is_ok() {
                 faults.push(format!("{name} {flag} {other}"));
             }

@@ -35,7 +35,7 @@ pub(super) struct ReadsArgs {
     #[arg(long = "local-reads", aliases = ["local", "everywhere"])]
     everywhere: bool,
     /// Lets every node confirm reads with the leader, which is the default for a new keyspace
-    #[arg(long, conflicts_with = "everywhere")]
+    #[arg(long, conflicts_with_all = ["everywhere", "write_within", "writes_per_second"])]
     at_leader: bool,
     #[command(flatten)]
     writes: WriteOptions,

@@ -45,6 +45,7 @@ pub(super) struct SaveArgs {
     /// Keeps only this many of the store's newest backups in the directory; older ones are removed once the new one is
     /// complete
     #[arg(long, value_name = "NUMBER", requires = "into", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(conflicts_with = "file")]
     keep: Option<u32>,
     /// Addresses of nodes, comma-separated: client addresses (listen.clients), or admin addresses (listen.http) with
     /// --keyspace or --all-keyspaces [default: SYNOD_CLIENT_ENDPOINTS, SYNOD_ENDPOINTS unless --user is given,
