@@ -126,7 +126,8 @@ pub(super) struct Arguments {
     #[arg(conflicts_with_all = ["remove_node", "remove_region"])]
     import_values: Vec<PathBuf>,
     /// A removed region, whose values --import-values does not need; may be repeated
-    #[arg(long, value_name = "REGION", requires = "import_values")]
+    #[arg(long, value_name = "REGION", requires = "import_values", conflicts_with_all = OTHER_MODES)]
+    #[arg(conflicts_with_all = ["remove_node", "remove_region"])]
     without_region: Vec<String>,
     /// The initial quorum system, as any expression [default: majority quorums; with --kubernetes and three or more
     /// regions, one that survives a region]

@@ -125,7 +125,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "BYTES", value_parser = rate)]
     rate: Option<usize>,
     /// If the old etcd is lost: a backup of it (`etcdctl snapshot save`) from which to take the users and roles
-    #[arg(long, value_name = "FILE", requires = "switch")]
+    #[arg(long, value_name = "FILE", requires = "switch", conflicts_with_all = ["trial", "abort", "rollback"])]
     users_from: Option<PathBuf>,
     /// If the old etcd is lost: the TTL to give the leases that have keys attached
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "60s")]

@@ -54,6 +54,7 @@ pub(super) struct PlanArgs {
     regions: Vec<String>,
     /// The number of nodes in each of --regions, or one number for all [default: 1]
     #[arg(long, value_delimiter = ',', value_name = "N,…", requires = "regions")]
+    #[arg(conflicts_with = "file")]
     nodes: Vec<usize>,
     /// Round-trip times between regions: aws, gcp (both measured in 2020), or a file with lines from,to,milliseconds
     /// [default: measured by the running cluster, otherwise aws]
