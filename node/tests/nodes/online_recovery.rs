@@ -8,6 +8,7 @@ mod rejoin;
 mod repeats;
 mod revisions;
 mod space;
+mod spared_archive;
 
 use std::time::Duration;
 
