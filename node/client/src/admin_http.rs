@@ -2,10 +2,11 @@
 
 use std::ffi::OsStr;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use admin_api::FailureBody;
+use base::clock::unix_time;
 use base::tls::TLS_REQUIRED_MESSAGE;
 use clap::Args;
 use clap::builder::{PathBufValueParser, TypedValueParser};
@@ -15,6 +16,7 @@ use http::{HeaderMap, Request, header};
 use settings::keyspace::DEFAULT;
 use settings::token::{self, TokenError};
 use thiserror::Error;
+use transport::proof::{self, SignError};
 
 use crate::connection::http1::{self, HttpError, HttpResponse};
 use crate::connection::{ClientCertificate, ConnectError, Connector, Endpoint, EndpointError, TlsOptions};
@@ -33,6 +35,9 @@ pub const TOKEN_VARIABLE: &str = "SYNOD_CLI_TOKEN_FILE";
 /// The variables of a node's `admin.token_file`. Commands fall back to them, so that they work in a node's environment.
 const NODE_TOKEN_VARIABLE: &str = "SYNOD_ADMIN_TOKEN_FILE";
 const OLD_TOKEN_VARIABLE: &str = "SYNOD_OPERATORS_TOKEN_FILE";
+/// The variables of a node's certificate and key, and the names of those files in a directory from `synod init`.
+const NODE_KEY_VARIABLES: [&str; 2] = ["SYNOD_CERTIFICATES_CERT_FILE", "SYNOD_CERTIFICATES_KEY_FILE"];
+const NODE_KEY_FILES: [&str; 2] = ["node.pem", "node.key"];
 
 /// A request to a node's admin port failed.
 #[derive(Debug, Error)]
@@ -46,6 +51,16 @@ pub enum RequestError {
     /// The admin token cannot be read.
     #[error(transparent)]
     Token(#[from] TokenError),
+    /// The token file is a node's, but the command does not run beside that node.
+    #[error(
+        "{} has only the hash of a token: give the file with the token itself, such as the admin.token at the top of \
+         the directory of `synod init`",
+        .0.display()
+    )]
+    NoNodeKey(PathBuf),
+    /// The node's key cannot sign the request.
+    #[error(transparent)]
+    NodeKey(#[from] SignError),
     /// The operating system denied the resources for the request.
     #[error("cannot start the HTTP client: {0}")]
     Runtime(io::Error),
@@ -126,12 +141,52 @@ pub struct KeyspaceConflictError {
 /// The credentials for the admin port.
 #[derive(Clone, Debug, Default, Args)]
 pub struct AdminCredentials {
-    /// File with a token from `synod token create` or from admin.token_file. A node without that setting needs no token from its own machine
+    /// File with the admin token, or one from `synod token create`. With a node's admin.token_file, the command uses
+    /// that node's certificate. A node without that setting needs no token from its own machine
     #[arg(long, value_name = "FILE", env = token_variable(), value_parser = TokenFileParser)]
     pub token_file: Option<PathBuf>,
-    /// The client certificate for a node on this machine whose admin port requires one.
+    /// The certificate of a node on this machine. It is also the client certificate, if its admin port requires one.
     #[arg(skip)]
     pub shown: Option<ClientCertificate>,
+}
+
+impl AdminCredentials {
+    /// Returns the headers that authenticate a request.
+    fn build_headers(&self) -> Result<Vec<(&'static str, String)>, RequestError> {
+        let Some(file) = &self.token_file else {
+            return Ok(Vec::new());
+        };
+        let sign = || {
+            let node = self.shown.clone().or_else(|| find_node_key(file));
+            let node = node.ok_or_else(|| RequestError::NoNodeKey(file.clone()))?;
+            let proof = proof::sign(&node.certificate, &node.key, unix_time().as_secs())?;
+            Ok::<_, RequestError>((proof::HEADER, proof))
+        };
+        let Some(secret) = token::read(file)? else {
+            return Ok(vec![sign()?]);
+        };
+
+        let mut headers = vec![("authorization", format!("Bearer {secret}"))];
+        // The token in a node's file may have been replaced. Until then it suffices, so the key is optional.
+        if !token::is_named(&secret) {
+            headers.extend(sign().ok());
+        }
+        Ok(headers)
+    }
+}
+
+/// Returns the certificate and the key of the node whose token file this is, if it is a node's.
+fn find_node_key(token_file: &Path) -> Option<ClientCertificate> {
+    let read_variable = |name| std::env::var_os(name).map(PathBuf::from);
+    let is_named_by = |name| read_variable(name).is_some_and(|file| file == token_file);
+    if (is_named_by(NODE_TOKEN_VARIABLE) || is_named_by(OLD_TOKEN_VARIABLE))
+        && let [Some(certificate), Some(key)] = NODE_KEY_VARIABLES.map(read_variable)
+    {
+        return Some(ClientCertificate { certificate, key });
+    }
+
+    let [certificate, key] = NODE_KEY_FILES.map(|name| token_file.with_file_name(name));
+    key.exists().then_some(ClientCertificate { certificate, key })
 }
 
 /// Returns the name of the environment variable for `--token-file`. clap reads only one variable per flag, so this
@@ -362,8 +417,8 @@ impl<'a> AdminRequest<'a> {
             .method(method)
             .uri(format!("{keyspace}{path}"))
             .header(header::HOST, node.to_string());
-        if let Some(file) = credentials.and_then(|credentials| credentials.token_file.as_ref()) {
-            request = request.header(header::AUTHORIZATION, format!("Bearer {}", token::read(file)?));
+        for (name, value) in credentials.map_or(Ok(Vec::new()), AdminCredentials::build_headers)? {
+            request = request.header(name, value);
         }
         if let Some(json) = json {
             request = request

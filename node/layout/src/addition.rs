@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use quorum::NodeId;
 use settings::ListenAddresses;
 use settings::normalize::split_address;
+use settings::token;
 use toml::Table;
 use transport::Identity;
 
@@ -21,7 +22,9 @@ use crate::port_choice::{choose_addresses, loopback_family, ports_on};
 use crate::settings_file::HEADER;
 use crate::staged_file::{StagedFile, sync};
 use crate::template::Template;
-use crate::{CERTIFICATES_DIR, ClusterDirectory, LayoutError, NodeLayout, Ports, SETTINGS_FILE, ignore_secrets};
+use crate::{
+    CERTIFICATES_DIR, ClusterDirectory, LayoutError, NodeLayout, Ports, SETTINGS_FILE, TOKEN_FILE, ignore_secrets,
+};
 
 /// The directory that holds those of the new nodes until all are complete.
 const STAGING_DIR: &str = ".new-node";
@@ -208,6 +211,7 @@ impl ClusterDirectory {
         let (_, trusted) = self.updated_trust(&added.template)?;
         create_dir(dir, 0o755)?;
         copy_shared_files(&added.template.join(CERTIFICATES_DIR), &dir.join(CERTIFICATES_DIR))?;
+        hash_tokens(&dir.join(CERTIFICATES_DIR).join(TOKEN_FILE))?;
         self.update_list_copy(dir)?;
         issued.write_to(&CertificateFiles::in_node_dir(dir), true)?;
         let text = format!(
@@ -224,6 +228,15 @@ impl ClusterDirectory {
 fn create_dir(path: &Path, mode: u32) -> Result<(), CertsError> {
     let created = DirBuilder::new().mode(mode).create(path);
     created.map_err(file_error("create", path))
+}
+
+/// Keeps only the hashes in a new node's token file, because the member that it was copied from may have the tokens.
+fn hash_tokens(file: &Path) -> Result<(), LayoutError> {
+    if file.try_exists().map_err(file_error("read", file))? {
+        let hashes = token::format_hashes(&token::read_all(file)?);
+        StagedFile::commit(&[StagedFile::replacing(file, &hashes, 0o600)?])?;
+    }
+    Ok(())
 }
 
 /// Copies tokens, CAs and revocation lists. A private key belongs to one node, and is left out.

@@ -7,6 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use quorum::NodeId;
+use settings::token::{self, TokenError};
 use storage::{DirectoryStatus, Store};
 use transport::identity::IdentityError;
 
@@ -19,7 +20,7 @@ use crate::gitignore::ignore_cluster_secrets;
 pub const CA_DIR: &str = "ca";
 /// The name of the settings file in a node's directory.
 pub const SETTINGS_FILE: &str = "synod.toml";
-/// The name of the admin token file.
+/// The name of the file with the admin token, and of a node's file with its hash.
 pub const TOKEN_FILE: &str = "admin.token";
 
 /// The default lifetime of a CA.
@@ -112,6 +113,16 @@ pub enum LayoutError {
     /// A certificate cannot be issued or written.
     #[error(transparent)]
     Certificates(#[from] CertsError),
+    /// A token file is unusable.
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    /// The file starts with a hash or a named token.
+    #[error(
+        "{} has a hash or a named token: give the file with the admin token itself, such as the admin.token at the top \
+         of the directory of `synod init`",
+        .0.display()
+    )]
+    NoAdminToken(PathBuf),
     /// The system provides no random numbers.
     #[error("cannot read /dev/urandom for the admin token: {0}")]
     Random(io::Error),
@@ -127,12 +138,12 @@ pub enum LayoutError {
 
 impl ClusterLayout {
     /// Writes a directory for each node, named after it, into `root`, which must be new or empty. The CA with its key,
-    /// a copy of the admin token and the scrape configuration are beside those directories. If clients need
+    /// the admin token and the scrape configuration are beside those directories. If clients need
     /// certificates, the first one and an empty revocation list are beside the CA.
     pub fn write_directories(&self, root: &Path) -> Result<(), LayoutError> {
         self.validate()?;
         let ca = self.create_ca()?;
-        let token = create_root(root, &ca)?;
+        let token_hash = token::format_hash(token::hash(create_root(root, &ca)?.trim())) + "\n";
         let list = ca.sign_revocations(&RevokedSerials::new())?;
         if self.nodes.iter().any(NodeLayout::requires_client_certificates) {
             let ca_dir = root.join(CA_DIR);
@@ -145,7 +156,7 @@ impl ClusterLayout {
             DirBuilder::new().mode(0o755).create(&dir).map_err(creating(&dir))?;
             self.write_certificates(node, &ca, &dir)?;
             if let Some(file) = &node.token_file {
-                write_new(&dir.join(file), &token, 0o600)?;
+                write_new(&dir.join(file), &token_hash, 0o600)?;
             }
             if node.requires_client_certificates() {
                 write_new(&dir.join(CERTIFICATES_DIR).join(CRL_FILE), &list, 0o644)?;

@@ -14,6 +14,7 @@
 //! * `addition`, `template`, `port_choice`: add nodes, with their settings and ports
 //! * `renewal`: renews certificates
 //! * `rotation`: replaces the CA
+//! * `token_replacement`: replaces the admin token
 //! * `client_certificates`: reissues and revokes the certificates of clients
 //! * `gitignore`: keeps secrets out of Git
 //! * `bundle`: edits files with several certificates
@@ -37,6 +38,7 @@ mod scrape_config;
 mod settings_file;
 mod staged_file;
 mod template;
+mod token_replacement;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -55,6 +57,7 @@ pub use scrape_config::{RULES_DIR, SCRAPE_CONFIG_FILE};
 use settings::normalize::join_address;
 use settings::{ListenAddresses, PeerCertificateFiles};
 use settings_file::Setting;
+pub use token_replacement::TokenReplacement;
 use transport::Identity;
 
 /// The distance between the ports of two nodes on one machine.

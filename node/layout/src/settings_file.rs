@@ -144,7 +144,7 @@ impl ClusterLayout {
             (
                 "admin.token_file",
                 path(file),
-                "Changes of the cluster need this token, or one from `synod token create`.",
+                "The hash of the admin token. Changes need that token, or one from `synod token create`.",
             )
         });
         let common = common.into_iter().chain(token);

@@ -1,8 +1,11 @@
 //! Reads admin tokens from a file. Each line is `TOKEN [ROLE [NAME]]`, empty, or a comment.
+//!
+//! A node needs only the hash of a token, so `sha256:HASH` may stand for `TOKEN`.
 
 use std::path::{Path, PathBuf};
 
 use formats::text;
+use ring::digest::{SHA256, digest};
 use storage::machine::AdminRole;
 use thiserror::Error;
 
@@ -13,6 +16,9 @@ const MAX_TOKEN_LEN: usize = 4096;
 
 /// The start of every named token, by which nodes and secret scanners recognize it. 64 hexadecimal digits follow.
 pub const NAMED_TOKEN_PREFIX: &str = "synod_";
+
+/// Precedes the 64 hexadecimal digits of a token's hash.
+const HASH_PREFIX: &str = "sha256:";
 
 /// The admin token file cannot be used.
 #[derive(Debug, Error)]
@@ -34,6 +40,14 @@ pub enum TokenError {
         path.display(), MIN_TOKEN_LEN, MAX_TOKEN_LEN
     )]
     Malformed {
+        /// The file.
+        path: PathBuf,
+        /// The line, counted from 1.
+        line: usize,
+    },
+    /// A hash is invalid.
+    #[error("{}, line {line}: 64 hexadecimal digits must follow {HASH_PREFIX}; see `synod token hash`", path.display())]
+    MalformedHash {
         /// The file.
         path: PathBuf,
         /// The line, counted from 1.
@@ -67,8 +81,10 @@ pub struct TokenNameError;
 
 /// One token of a file.
 pub struct FileToken {
-    /// The token itself.
-    pub secret: String,
+    /// The hash of the token.
+    pub hash: [u8; 32],
+    /// The token itself, unless the file has only its hash.
+    pub secret: Option<String>,
     /// The role, which is `admin` unless the line has another.
     pub role: AdminRole,
     /// The name for the audit log, if the line has one.
@@ -91,8 +107,44 @@ pub fn is_named(token: &str) -> bool {
     digits.is_some_and(|digits| digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()))
 }
 
-/// Reads the first token of a file, which is the one that a command sends.
-pub fn read(path: &Path) -> Result<String, TokenError> {
+/// Hashes a token. One that Synod generates has 256 random bits, so it needs neither a salt nor a slow hash function.
+///
+/// # Panics
+/// Never, because a SHA-256 has 32 bytes.
+#[must_use]
+pub fn hash(secret: &str) -> [u8; 32] {
+    let hash = digest(&SHA256, secret.as_bytes());
+    hash.as_ref().try_into().expect("a SHA-256 has 32 bytes")
+}
+
+/// Formats a hash as in a token file.
+#[must_use]
+pub fn format_hash(hash: [u8; 32]) -> String {
+    HASH_PREFIX.to_owned() + &hash.map(|byte| format!("{byte:02x}")).concat()
+}
+
+/// Parses the result of [`format_hash`].
+#[must_use]
+pub fn parse_hash(text: &str) -> Option<[u8; 32]> {
+    let digits = text.strip_prefix(HASH_PREFIX)?.chars().map(|digit| digit.to_digit(16));
+    let digits = digits.collect::<Option<Vec<u32>>>().filter(|all| all.len() == 64)?;
+    let bytes = digits.chunks(2).map(|pair| u8::try_from(pair[0] * 16 + pair[1]).ok());
+    bytes.collect::<Option<Vec<u8>>>()?.try_into().ok()
+}
+
+/// Returns the text of a file that accepts these tokens, and has none of their secrets.
+#[must_use]
+pub fn format_hashes(tokens: &[FileToken]) -> String {
+    let format_line = |token: &FileToken| match (format_hash(token.hash), token.role, &token.name) {
+        (hash, AdminRole::Admin, None) => format!("{hash}\n"),
+        (hash, role, None) => format!("{hash} {role}\n"),
+        (hash, role, Some(name)) => format!("{hash} {role} {name}\n"),
+    };
+    tokens.iter().map(format_line).collect()
+}
+
+/// Reads the first token of a file, which is the one that a command sends. Returns `None` if it is only a hash.
+pub fn read(path: &Path) -> Result<Option<String>, TokenError> {
     Ok(read_all(path)?.swap_remove(0).secret)
 }
 
@@ -120,12 +172,25 @@ pub fn read_all(path: &Path) -> Result<Vec<FileToken>, TokenError> {
             let path = path.to_owned();
             return Err(TokenError::InvalidSuffix { path, line });
         };
-        if tokens.iter().any(|other| other.secret == secret && other.role != role) {
+        let (hash, secret) = match parse_hash(secret) {
+            Some(hash) => (hash, None),
+            None if secret.starts_with(HASH_PREFIX) => {
+                let path = path.to_owned();
+                return Err(TokenError::MalformedHash { path, line });
+            }
+            None => (hash(secret), Some(secret.to_owned())),
+        };
+        if tokens.iter().any(|other| other.hash == hash && other.role != role) {
             let path = path.to_owned();
             return Err(TokenError::ConflictingRole { path, line });
         }
-        let (secret, name) = (secret.to_owned(), name.map(str::to_owned));
-        tokens.push(FileToken { secret, role, name });
+        let name = name.map(str::to_owned);
+        tokens.push(FileToken {
+            hash,
+            secret,
+            role,
+            name,
+        });
     }
     if tokens.is_empty() {
         return Err(TokenError::Empty(path.to_owned()));
@@ -144,7 +209,7 @@ mod tests {
         assert!(matches!(read(&path), Err(TokenError::Unreadable { .. })));
         for good in ["0123456789abcdef", "#123456789abcdef"] {
             std::fs::write(&path, format!("\n {good}\r\n")).expect("written");
-            assert_eq!(read(&path).expect("a token"), good);
+            assert_eq!(read(&path).expect("a token").as_deref(), Some(good));
         }
         for empty in ["", "# a comment"] {
             std::fs::write(&path, empty).expect("written");
@@ -167,11 +232,31 @@ mod tests {
     }
 
     #[test]
+    fn a_hash_stands_for_its_token() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let read_text = |text: &str| {
+            std::fs::write(&file, text).expect("written");
+            read_all(file.path())
+        };
+        let plain = read_text("0123456789abcdef\nthe-second-valid-token backup nightly").expect("tokens");
+        let text = format_hashes(&plain);
+        let first = "sha256:9f9f5111f7b27a781f1f1ddde5ebc2dd2b796bfc7365c9c28b548e564176929f\n";
+        assert!(text.starts_with(first) && text.ends_with(" backup nightly\n"), "{text}");
+        let hashed = read_text(&text).expect("hashes");
+        assert!(hashed.iter().all(|token| token.secret.is_none()));
+        assert_eq!(format_hashes(&hashed), text);
+        for bad in [&first[..70], &first.replace('9', "g")] {
+            assert!(matches!(read_text(bad), Err(TokenError::MalformedHash { .. })), "{bad}");
+        }
+    }
+
+    #[test]
     fn a_file_may_have_several_tokens_and_comments() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let text = "#the-disabled-token\nthe-first-valid-token\n\nthe-second-valid-token backup nightly\n";
         std::fs::write(&file, text).expect("written");
-        assert_eq!(read(file.path()).expect("a token"), "the-first-valid-token");
+        let first = read(file.path()).expect("a token");
+        assert_eq!(first.as_deref(), Some("the-first-valid-token"));
         let all = read_all(file.path()).expect("tokens");
         let found: Vec<_> = all.iter().map(|token| (token.role, token.name.as_deref())).collect();
         assert_eq!(found, [(AdminRole::Admin, None), (AdminRole::Backup, Some("nightly"))]);

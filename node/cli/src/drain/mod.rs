@@ -1,7 +1,7 @@
 //! `synod drain`: moves a node's clients to other nodes before it is stopped.
 //!
 //! The command usually runs on the node's own machine and in its environment: as the stop command of a systemd unit, or
-//! as the `preStop` hook of a pod. It then takes the address, the admin token and a client certificate from the node's
+//! as the `preStop` hook of a pod. It then takes the address, the token file and the node's certificate from the node's
 //! settings.
 
 mod permit;

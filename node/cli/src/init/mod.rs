@@ -61,8 +61,8 @@ const OTHER_MODES: [&str; 12] = [
 
 /// Writes the certificates and settings of a new cluster, or changes its nodes
 ///
-/// Each node gets a directory with its certificate, its settings and the admin token; with --kubernetes, each region
-/// gets the Helm chart's values and secrets. Except on localhost, both ports use TLS and clients need a
+/// Each node gets a directory with its certificate, its settings and the admin token's hash; with --kubernetes, each
+/// region gets the Helm chart's values and secrets. Except on localhost, both ports use TLS and clients need a
 /// certificate; the first is ca/client-root.pem. The CA's key is kept apart, .gitignore keeps all secrets out of Git,
 /// and prometheus.yaml scrapes all nodes. The command prints what the cluster will survive and how to start it. It
 /// overwrites no node's files. Only --add-node, --remove-node and --add-region contact a cluster, in Kubernetes at

@@ -243,7 +243,9 @@ fn a_node_directory_is_complete_private_and_never_overwritten() {
     let settings = Settings::resolve(&layers.expect("readable")).expect("valid");
     assert!(server::check_certificates(&settings).is_empty() && settings.warnings().is_empty());
     assert_eq!((settings.node, settings.data_dir), (NodeId(2), moved.join("data")));
-    assert_eq!(fs::read(settings.admin_token_file.expect("set")).expect("read"), token);
+    let listed = settings::token::read_all(&settings.admin_token_file.expect("set")).expect("read");
+    let hash = settings::token::hash(String::from_utf8_lossy(&token).trim());
+    assert!(matches!(&listed[..], [only] if only.hash == hash && only.secret.is_none()));
     assert!(!settings.client_port_operations);
 
     layout.write_directories(&root).expect("written");

@@ -12,7 +12,7 @@ use settings::normalize::host_and_port;
 use status::ConnectionErrorStatus;
 
 use super::editor::MemberEditor;
-use super::{SystemChangeOptions, UpdateArgs, departed};
+use super::{SystemChangeOptions, UpdateArgs, credentials, departed};
 use crate::change::ConfigurationChange;
 use crate::change::learners::{PromotionAdvice, cluster_view, keeps_a_leader};
 use crate::configuration::target::with_system;
@@ -113,10 +113,7 @@ fn change_members(
     if !options.change.dry_run && keyspace_of(&live.nodes[0].0).is_none() {
         for Member { node, .. } in &removed {
             // This is no warning, and programs read the outcome from the last line of standard output.
-            eprintln!(
-                "node {node} cannot join again with its present certificate. If others can get its key: synod \
-                 member revoke {node}"
-            );
+            eprintln!("{}", credentials::format_advice(live, *node));
         }
     }
     Ok(())

@@ -4,6 +4,7 @@
 
 mod activity;
 mod change;
+mod credentials;
 mod departed;
 mod editor;
 mod join;

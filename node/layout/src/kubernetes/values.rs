@@ -118,7 +118,8 @@ impl Installation {
                 "# Pods read their zone from their Node, with a ClusterRole. Since Kubernetes 1.35, `pod` needs none.",
                 "zones: node",
                 "certificates: values",
-                "adminToken: {enabled: true}",
+                "# The pods get only the hash of the token.",
+                "adminToken: {enabled: true, hashOnly: true}",
                 "# `synod certs client` issues the certificates of clients.",
                 &format!(
                     "tls: {{enabled: true, requireClientCertificates: {}}}",

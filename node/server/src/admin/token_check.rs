@@ -1,10 +1,10 @@
-//! U9: checks a named token against the newest state of `default` that this node can reach.
-//! [`control::node_access`] decides.
+//! U9: checks a named token against the newest state of `default` that this node can reach, and likewise whether a
+//! token of its file has been replaced (U17). [`control::node_access`] decides.
 
 use std::time::Duration;
 
 use base::audit::Actor;
-use control::node_access::{TokenDecision, TokenReport, decide_token};
+use control::node_access::{TokenDecision, TokenHash, TokenReport, decide_token, name_replacement};
 use engine::current_state::StateHandle;
 use engine::requests::RequestError;
 use paxos::RejectionReason;
@@ -53,8 +53,8 @@ pub(crate) fn describe(state: &StateHandle, actor: &Actor) -> Option<ForwardedTo
     Some(ForwardedToken { hash, applied })
 }
 
-/// Checks that the named token of a forwarded request is valid and includes `role`. Other callers pass, because each
-/// node has its own token file, which cannot be outdated.
+/// Checks that the named token of a forwarded request is valid and includes `role`. Other callers pass, because only
+/// the forwarding node knows its token file and its key.
 pub(crate) async fn check_forwarded(
     default: &AdminState,
     actor: &Actor,
@@ -74,6 +74,33 @@ pub(crate) async fn check_forwarded(
 /// Checks a token that this node's state has. A node that is up to date needs no other node.
 pub(crate) async fn check_received(default: &AdminState, name: &str, hash: [u8; 32]) -> Result<(), TokenCheckError> {
     check(default, name, Some(hash), AdminRole::Viewer, None).await
+}
+
+/// Returns whether a peer knows of a replacement of the token that this node may have missed. One report suffices,
+/// because no replacement is undone. Administrators need this token in an outage, so silent peers do not count.
+pub(crate) async fn is_replaced_at_peer(default: &AdminState, token: TokenHash) -> bool {
+    let status = default.requests.status();
+    let may_be_outdated = status.may_be_behind() || default.state.access().is_none();
+    let Some(caller) = default.caller.as_ref().filter(|_| may_be_outdated) else {
+        return false;
+    };
+    let query = TokenQuery {
+        cluster_id: status.cluster_id,
+        name: name_replacement(token),
+        hash: None,
+        role: AdminRole::Viewer,
+    };
+
+    let mut responses = caller.gather(&caller.connected_peers(&status), calls::Token(query));
+    let find_replacement = async {
+        while let Some((_, report)) = responses.next().await {
+            if report.is_some_and(|report| report.exists) {
+                return true;
+            }
+        }
+        false
+    };
+    timeout(CATCH_UP_TIMEOUT, find_replacement).await.unwrap_or(false)
 }
 
 async fn check(

@@ -6,11 +6,12 @@ use admin_api::tokens::{CreatedToken, MAX_CLOCK_SKEW_SECONDS, TokenList, TokenRe
 use archive::Timestamp;
 use base::audit::Actor;
 use base::clock::unix_time;
+use control::node_access::{ReplacementError, is_replacement};
 use engine::requests::RequestError;
 use paxos::RejectionReason;
-use ring::digest::{SHA256, digest};
+use quorum::NodeId;
 use ring::rand::SystemRandom;
-use settings::token::{NAMED_TOKEN_PREFIX, TokenNameError, check_name};
+use settings::token::{NAMED_TOKEN_PREFIX, TokenError, TokenNameError, check_name, hash};
 use storage::machine::reply::Reply;
 use storage::machine::{AccessCommand, AccessRecords, AdminRole, KvError, TokenRecord};
 use thiserror::Error;
@@ -50,7 +51,7 @@ pub(crate) enum VerifyError {
     Outdated(#[from] TokenCheckError),
 }
 
-/// The reason why a token was not created or revoked.
+/// The reason why a token was not created, revoked or replaced.
 #[derive(Debug, Error)]
 pub(crate) enum TokenChangeError {
     #[error(transparent)]
@@ -66,6 +67,14 @@ pub(crate) enum TokenChangeError {
     /// The name may be a secret that was passed by mistake, so the message does not quote it.
     #[error("there is no token with that name; `synod token list` shows all")]
     NotFound,
+    #[error("a hash has the form sha256:HASH, with 64 hexadecimal digits")]
+    InvalidHash,
+    #[error("node {0} runs a release that cannot replace tokens: upgrade all nodes first")]
+    OldRelease(NodeId),
+    #[error(transparent)]
+    Replacement(#[from] ReplacementError),
+    #[error("this node cannot read its admin token: admin.token_file {0}")]
+    TokenUnreadable(#[from] TokenError),
     #[error("the operating system provides no random numbers")]
     NoRandomness,
     #[error(transparent)]
@@ -74,12 +83,6 @@ pub(crate) enum TokenChangeError {
     Request(#[from] RequestError),
     #[error(transparent)]
     Rejected(#[from] KvError),
-}
-
-/// Hashes a secret. It has 256 random bits, so it needs neither a salt nor a slow hash function.
-pub(crate) fn hash(secret: &str) -> [u8; 32] {
-    let hash = digest(&SHA256, secret.as_bytes());
-    hash.as_ref().try_into().expect("a SHA-256 has 32 bytes")
 }
 
 /// Returns the name and the role of the token with this secret. It needs no quorum.
@@ -114,7 +117,7 @@ pub(crate) fn check_still_valid(default: &AdminState, secret: &str) -> Result<()
 /// Returns the name and the role of a token, if it is valid at the Unix time `now`.
 pub(crate) fn find_valid(records: &AccessRecords, secret: &str, now: u64) -> Result<(String, AdminRole), VerifyError> {
     let hash = hash(secret);
-    let found = records.tokens.iter().find(|(_, token)| token.hash == hash);
+    let found = named_tokens(records).find(|(_, token)| token.hash == hash);
     let (name, token) = found.ok_or(VerifyError::Unknown)?;
     let name = name.clone();
     match token.expires_at {
@@ -133,7 +136,11 @@ pub(crate) fn find_valid(records: &AccessRecords, secret: &str, now: u64) -> Res
     }
 }
 
-fn local_records(default: &AdminState) -> Result<Arc<AccessRecords>, VerifyError> {
+fn named_tokens(records: &AccessRecords) -> impl Iterator<Item = (&String, &TokenRecord)> {
+    records.tokens.iter().filter(|(name, _)| !is_replacement(name))
+}
+
+pub(crate) fn local_records(default: &AdminState) -> Result<Arc<AccessRecords>, VerifyError> {
     if default.requests.status().is_excluded() {
         return Err(VerifyError::Removed);
     }
@@ -141,7 +148,7 @@ fn local_records(default: &AdminState) -> Result<Arc<AccessRecords>, VerifyError
 }
 
 /// Waits until the state has every acknowledged change. In an outage it fails without waiting.
-async fn catch_up(default: &AdminState) -> Result<(), RequestError> {
+pub(crate) async fn catch_up(default: &AdminState) -> Result<(), RequestError> {
     if !default.requests.status().has_healthy_leader() {
         return Err(RequestError::Refused(RejectionReason::NoLeader));
     }
@@ -151,7 +158,9 @@ async fn catch_up(default: &AdminState) -> Result<(), RequestError> {
 pub(crate) async fn list(default: &AdminState) -> Result<TokenList, VerifyError> {
     let stale = catch_up(default).await.is_err();
     let records = local_records(default)?;
-    let tokens = records.tokens.iter().map(|(name, token)| status(name, token)).collect();
+    let tokens = named_tokens(&records)
+        .map(|(name, token)| status(name, token))
+        .collect();
     Ok(TokenList { tokens, stale })
 }
 
@@ -218,7 +227,7 @@ pub(crate) async fn revoke(
 }
 
 /// Proposes a command, and returns whether it took effect.
-async fn propose(default: &AdminState, command: AccessCommand) -> Result<bool, TokenChangeError> {
+pub(super) async fn propose(default: &AdminState, command: AccessCommand) -> Result<bool, TokenChangeError> {
     let applied = default.requests.propose(command.encode(), default.request_timeout);
     Ok(applied.await?.result? == Reply::Access { changed: true })
 }

@@ -2,6 +2,7 @@
 //!
 //! A caller presents a token from `admin.token_file`, or a named token. The file needs no state, so it also works on a
 //! node that has lost its disk. Named tokens are checked against the newest reachable state, which needs no quorum.
+//! The file may have only hashes. A command beside the node then [signs with the node's key](super::node_key).
 //!
 //! Without a token file, a caller on the node's own machine needs no token: over loopback, through `ssh`, or through
 //! `kubectl exec` or `port-forward`, where Kubernetes checks the administrator's permissions. With the file, every
@@ -17,12 +18,14 @@ use std::path::Path;
 use api::listen::http::is_address;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use settings::token;
-use storage::machine::AdminRole;
+use control::node_access::{FileTokenError, NodeKeyError, TokenHash, find_file_token};
+use settings::{PeerCertificateFiles, token};
+use storage::machine::{AccessRecords, AdminRole};
 use thiserror::Error;
+use transport::proof::{self, ProofError, Signer};
 
-use super::{AdminState, refusal};
-use crate::admin::token_check::ACTOR_PREFIX;
+use super::{AdminState, node_key, refusal};
+use crate::admin::token_check::{self, ACTOR_PREFIX};
 use crate::admin::tokens::{self, VerifyError};
 
 /// An authenticated caller.
@@ -38,6 +41,7 @@ pub(super) struct Caller {
 pub(super) enum AcceptedToken {
     Named(String),
     InFile(String),
+    NodeKey(Signer),
 }
 
 /// What a request tells about its caller.
@@ -45,6 +49,7 @@ pub(super) struct Credentials<'r> {
     peer: IpAddr,
     host: &'r str,
     token: Option<&'r str>,
+    proof: Option<&'r str>,
 }
 
 /// The reason why a request is denied.
@@ -65,6 +70,14 @@ pub(super) enum AdminAuthError {
          --token-file or in SYNOD_CLI_TOKEN_FILE"
     )]
     InvalidToken,
+    #[error("this admin token has been replaced: use the new one from `synod token replace`")]
+    ReplacedToken,
+    #[error(transparent)]
+    InvalidProof(#[from] ProofError),
+    #[error(transparent)]
+    NodeKey(#[from] NodeKeyError),
+    #[error("this node cannot read its own certificate: {0}")]
+    CertificateUnreadable(String),
     #[error("this node cannot read its admin token: admin.token_file {0}")]
     TokenUnreadable(String),
     #[error(transparent)]
@@ -82,17 +95,42 @@ impl Credentials<'_> {
             peer: peer.to_canonical(),
             host: header(header::HOST).unwrap_or_default(),
             token: bearer.map(|(_, token)| token.trim()),
+            proof: headers.get(proof::HEADER).and_then(|value| value.to_str().ok()),
         }
+    }
+
+    /// Returns the proof of a node's key if it counts after the token's `result`. A wrong token stays an error.
+    fn find_proof(&self, result: &Result<Caller, AdminAuthError>) -> Option<&str> {
+        let needs_proof = |error: &AdminAuthError| self.token.is_none() || *error == AdminAuthError::ReplacedToken;
+        self.proof.filter(|_| result.as_ref().is_err_and(needs_proof))
     }
 }
 
-/// Identifies the caller. A named token has only its own role, even where no token is needed.
+/// Identifies the caller.
 pub(super) async fn authenticate(
     default: &AdminState,
     credentials: &Credentials<'_>,
 ) -> Result<Caller, AdminAuthError> {
-    let file = default.admin_token_file.as_deref();
-    let in_file = file.map(|file| check_file(file, credentials.token));
+    let result = check_token(default, credentials).await;
+    match credentials.find_proof(&result).zip(default.secrets.as_ref()) {
+        Some((proof, secrets)) => node_key::authenticate(&secrets.certificates, Some(default), proof).await,
+        None => result,
+    }
+}
+
+/// A named token has only its own role, even where no token is needed.
+async fn check_token(default: &AdminState, credentials: &Credentials<'_>) -> Result<Caller, AdminAuthError> {
+    let (file, records) = (
+        default.admin_token_file.as_deref(),
+        default.state.access().unwrap_or_default(),
+    );
+    let in_file = file.map(|file| check_file(file, &records, credentials.token));
+    if let (Some(Ok(_)), Some(secret)) = (&in_file, credentials.token)
+        && token_check::is_replaced_at_peer(default, token::hash(secret)).await
+    {
+        return Err(AdminAuthError::ReplacedToken);
+    }
+
     match (in_file, credentials.token.filter(|token| token::is_named(token))) {
         (Some(Ok(caller)), _) => Ok(caller),
         (_, Some(secret)) => {
@@ -110,14 +148,19 @@ pub(super) async fn authenticate(
 }
 
 /// Identifies the caller at a node that has no data, and so no named tokens.
-pub(super) fn authenticate_without_state(
+pub(super) async fn authenticate_without_state(
     file: Option<&Path>,
+    certificates: &PeerCertificateFiles,
     credentials: &Credentials<'_>,
 ) -> Result<Caller, AdminAuthError> {
-    match file {
-        Some(file) => check_file(file, credentials.token),
+    let result = match file {
+        Some(file) => check_file(file, &AccessRecords::default(), credentials.token),
         None if credentials.token.is_some_and(token::is_named) => Err(VerifyError::StateIncomplete.into()),
         None => check_local(credentials),
+    };
+    match credentials.find_proof(&result) {
+        Some(proof) => node_key::authenticate(certificates, None, proof).await,
+        None => result,
     }
 }
 
@@ -138,32 +181,43 @@ fn check_local(credentials: &Credentials<'_>) -> Result<Caller, AdminAuthError> 
     }
 }
 
-pub(super) fn check_file(file: &Path, presented: Option<&str>) -> Result<Caller, AdminAuthError> {
+pub(super) fn check_file(
+    file: &Path,
+    records: &AccessRecords,
+    presented: Option<&str>,
+) -> Result<Caller, AdminAuthError> {
     // Read the file for each request: admin requests are rare, and the file may be replaced.
-    let all = token::read_all(file).map_err(|error| AdminAuthError::TokenUnreadable(error.to_string()))?;
+    let mut all = token::read_all(file).map_err(|error| AdminAuthError::TokenUnreadable(error.to_string()))?;
+    let secret = presented.ok_or(AdminAuthError::InvalidToken)?;
+
     // Compare hashes, so that the timing reveals nothing about the token.
-    let hash = presented.map(tokens::hash);
-    let found = all.into_iter().find(|token| Some(tokens::hash(&token.secret)) == hash);
-    let found = found.ok_or(AdminAuthError::InvalidToken)?;
+    let listed: Vec<TokenHash> = all.iter().map(|token| token.hash).collect();
+    let found = match find_file_token(records, &listed, token::hash(secret)) {
+        Ok(line) => all.swap_remove(line),
+        Err(FileTokenError::Replaced) => return Err(AdminAuthError::ReplacedToken),
+        Err(FileTokenError::Unknown) => return Err(AdminAuthError::InvalidToken),
+    };
     let suffix = found.name.map(|name| format!(":{name}")).unwrap_or_default();
     Ok(Caller {
         name: format!("token-file{suffix}"),
         role: found.role,
-        token: Some(AcceptedToken::InFile(found.secret)),
+        token: Some(AcceptedToken::InFile(secret.to_owned())),
     })
 }
 
 impl IntoResponse for AdminAuthError {
     fn into_response(self) -> Response {
-        use AdminAuthError::{HostNameUsed, InsufficientRole, InvalidToken, NamedToken, RemoteClient, TokenUnreadable};
         let code = match self {
             // Commands try their next endpoint after this response.
-            NamedToken(VerifyError::StateIncomplete | VerifyError::Removed | VerifyError::Outdated(_)) => {
-                return refusal(StatusCode::SERVICE_UNAVAILABLE, &self);
-            }
-            TokenUnreadable(_) => StatusCode::SERVICE_UNAVAILABLE,
-            InvalidToken | NamedToken(_) => StatusCode::UNAUTHORIZED,
-            RemoteClient(_) | HostNameUsed | InsufficientRole { .. } => StatusCode::FORBIDDEN,
+            Self::NamedToken(VerifyError::StateIncomplete | VerifyError::Removed | VerifyError::Outdated(_))
+            | Self::NodeKey(NodeKeyError::Unconfirmed(_)) => return refusal(StatusCode::SERVICE_UNAVAILABLE, &self),
+            Self::TokenUnreadable(_) | Self::CertificateUnreadable(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::InvalidToken
+            | Self::ReplacedToken
+            | Self::NamedToken(_)
+            | Self::InvalidProof(_)
+            | Self::NodeKey(_) => StatusCode::UNAUTHORIZED,
+            Self::RemoteClient(_) | Self::HostNameUsed | Self::InsufficientRole { .. } => StatusCode::FORBIDDEN,
         };
         (code, [(header::WWW_AUTHENTICATE, "Bearer")], format!("{self}\n")).into_response()
     }
@@ -177,6 +231,8 @@ mod tests {
     use crate::http::tests::test_state;
 
     const HOST: &str = "127.0.0.1:7480";
+    /// The hash of `0123456789abcdef`.
+    const HASH: &str = "sha256:9f9f5111f7b27a781f1f1ddde5ebc2dd2b796bfc7365c9c28b548e564176929f";
 
     /// Authenticates at a node without a state. Returns the caller's name and role, or the status code.
     async fn check(file: Option<&Path>, peer: &str, host: &str, authorization: &str) -> Result<String, u16> {
@@ -216,6 +272,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("token");
         let write = |text: &str| std::fs::write(&path, text).expect("written");
+        let with_hash = format!("Bearer {HASH}");
         for peer in ["127.0.0.1", "10.1.0.1"] {
             let check = async |authorization| check(Some(&path), peer, "db-1.example.org", authorization).await;
             write("0123456789abcdef\nfedcba9876543210 backup nightly\n");
@@ -238,6 +295,9 @@ mod tests {
             write("fedcba9876543210");
             assert_eq!(check("Bearer 0123456789abcdef").await, Err(401));
             assert_eq!(check("Bearer fedcba9876543210").await.unwrap(), "token-file admin");
+            write(HASH);
+            assert_eq!(check("Bearer 0123456789abcdef").await.unwrap(), "token-file admin");
+            assert_eq!(check(&with_hash).await, Err(401));
         }
     }
 }

@@ -46,20 +46,27 @@ pub(super) fn check(default: &AdminState) -> Result<(), DrainAccessError> {
 /// Follows [`admin_auth::authenticate`] for a command that sends the first token of `file`.
 fn check_token_file(default: &AdminState, file: Option<&Path>) -> Result<(), DrainAccessError> {
     let secret = file.map(token::read).transpose();
-    let secret = secret.map_err(|_| DrainAccessError::UnusableFile)?;
-    let accepted = default.admin_token_file.as_deref();
-    let in_file = accepted.map(|file| admin_auth::check_file(file, secret.as_deref()));
+    let secret = match secret.map_err(|_| DrainAccessError::UnusableFile)? {
+        // The file has only a hash, so the drain signs with the node's key.
+        Some(None) => return Ok(()),
+        secret => secret.flatten(),
+    };
+    let (accepted, records) = (default.admin_token_file.as_deref(), default.state.access());
+    let known = records.clone().unwrap_or_default();
+    let in_file = accepted.map(|file| admin_auth::check_file(file, &known, secret.as_deref()));
     let address = default.listen.http.ip().to_canonical();
     let role = match (in_file, secret.filter(|secret| token::is_named(secret))) {
         (Some(Ok(caller)), _) => caller.role,
         (_, Some(secret)) => {
             // A node without its state cannot tell yet.
-            let Some(records) = default.state.access() else {
+            let Some(records) = records else {
                 return Ok(());
             };
             let found = tokens::find_valid(&records, &secret, unix_time().as_secs());
             found.map_err(|_| DrainAccessError::InvalidToken)?.1
         }
+        // The node's key counts instead.
+        (Some(Err(AdminAuthError::ReplacedToken)), None) => return Ok(()),
         (Some(Err(AdminAuthError::TokenUnreadable(_))), None) => return Err(DrainAccessError::UnusableFile),
         (Some(Err(_)), None) => return Err(DrainAccessError::InvalidToken),
         (None, None) if address.is_loopback() || address.is_unspecified() => AdminRole::Admin,

@@ -10,10 +10,12 @@ use std::time::{Duration, Instant};
 
 use axum::body::{Body, Bytes, HttpBody as _};
 use base::polling;
+use control::node_access::NodeKeyError;
 use storage::machine::AdminRole;
 use tonic::codegen::tokio_stream::{StreamExt as _, once};
 
 use super::admin_auth::{self, AcceptedToken, AdminAuthError};
+use super::node_key;
 use crate::admin::token_check::TokenCheckError;
 use crate::admin::tokens::{self, VerifyError};
 use crate::directory::AdminState;
@@ -84,9 +86,17 @@ impl TokenGuard {
                 }
             }
             (Some(AcceptedToken::Named(secret)), _) => Ok(tokens::check_still_valid(&self.default, secret)?),
-            (Some(AcceptedToken::InFile(secret)), Some(file)) => match admin_auth::check_file(file, Some(secret)) {
-                Ok(caller) => admin_auth::check_role(caller.role, self.role),
-                Err(AdminAuthError::TokenUnreadable(_)) => Ok(()),
+            (Some(AcceptedToken::InFile(secret)), Some(file)) => {
+                let records = self.default.state.access().unwrap_or_default();
+                match admin_auth::check_file(file, &records, Some(secret)) {
+                    Ok(caller) => admin_auth::check_role(caller.role, self.role),
+                    Err(AdminAuthError::TokenUnreadable(_)) => Ok(()),
+                    Err(error) => Err(error),
+                }
+            }
+            (Some(AcceptedToken::NodeKey(signer)), _) => match node_key::authorize(signer, Some(&self.default), true) {
+                Ok(role) => admin_auth::check_role(role, self.role),
+                Err(AdminAuthError::NodeKey(NodeKeyError::Unconfirmed(_))) => Ok(()),
                 Err(error) => Err(error),
             },
             _ => Ok(()),

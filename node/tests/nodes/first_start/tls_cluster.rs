@@ -1,5 +1,6 @@
 //! A running cluster from `synod init --tls`: growth, renewal and expiry.
 
+mod admin_access;
 mod closed;
 mod key_upgrade;
 mod moves;
