@@ -131,6 +131,9 @@ adminToken:
   value: ""
   # Whether you create the Secret, with the key `token`.
   existingSecret: false
+  # Whether the nodes get only the token's hash, from the key `token-hash`. They must run 0.9.0 or newer. By default, Helm
+  # turns it on for a new cluster, unless your own Secret lacks that key, and keeps what a running cluster has.
+  hashOnly: null
 
 # Dedicated client ports, such as {orders: {port: 2479}}. This does not create the keyspaces. Port 0 removes an entry.
 keyspaces: {}

@@ -2,10 +2,11 @@
 
 from base64 import b64encode
 from collections.abc import Iterator
+from hashlib import sha256
 
 import yaml
 from chart_bucket import DAILY, DRILL, MANIFESTS, NODE, SNAPSHOT, URL
-from helm import HelmError, Object, template
+from helm import HelmError, Object, installed, template
 from manifests import Region
 from quorums import Quorums
 
@@ -54,6 +55,10 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
     ({"settings": {"compaction": {"mode": "revisions"}, "admin": {"client_port_operations": True}}}, [], {HISTORY: None, CLOSED: "true"}),
     ({"settings": {"compaction": {"keep": "1h"}}}, [], {HISTORY: "1h", f"{NODE} env SYNOD_COMPACTION_MODE value": "age"}),
     (NESTED | {"adminToken": {"value": TOKEN}}, [], {"Secret/synod-operators data": {"token": b64encode(TOKEN.encode()).decode()}}),
+    (NESTED | {"adminToken": {"value": TOKEN, "hashOnly": True}}, [], {
+        "Secret/synod-operators data token-hash":
+            b64encode(f"sha256:{sha256(TOKEN.encode()).hexdigest()}\n".encode()).decode(),
+    }),
     ({"adminToken": {"existingSecret": True}, "certificates": "secret"}, [], SAFE | {"Job/synod-certifier": None}),
     ({"adminToken": {"enabled": False}}, [], {TOKEN_FILE: None}),
     ({"ipv6": True}, [], {f"Service/{name} spec ipFamilyPolicy": "PreferDualStack" for name in ("synod", "synod-peers")}),
@@ -172,7 +177,30 @@ def two_datacentres_keep_every_write(synod: str) -> Iterator[str]:
                 yield f"{topology}: without {name}, the phases without a quorum are {quorums.lost(site)}"
 
 
+def only_new_clusters_get_the_hash_unasked() -> Iterator[str]:
+    """A running cluster keeps what it has, because its nodes may be too old for a hash."""
+    other = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "other"}}
+    plain = other | {"metadata": {"name": "synod-operators"}, "data": {"token": b64encode(TOKEN.encode()).decode()}}
+    both = plain | {"data": plain["data"] | {"token-hash": ""}}
+    old, new = (installed(template({"adminToken": {"hashOnly": is_new}})) for is_new in (False, True))
+    cases: list[tuple[str, Object, list[Object], bool]] = [
+        ("without an API server", {}, [], False),
+        ("in a new cluster", {}, [other], True),
+        ("with a Secret that has no hash", {}, [plain], False),
+        ("after an uninstall", {}, [both], True),
+        ("in a cluster with the token", {}, [both, *old], False),
+        ("in a cluster with the hash", {}, [both, *new], True),
+        ("after the upgrade step", {"hashOnly": True, "value": TOKEN}, [plain, *old], True),
+    ]
+    for case, values, running, expected in cases:
+        pod = Region("", "local", template({"adminToken": values}, running=running)).pod
+        (volume,) = [volume for volume in pod["volumes"] if volume["name"] == "operators"]
+        if (volume["secret"].get("items") == [{"key": "token-hash", "path": "token"}]) != expected:
+            yield f"{case}, the nodes mount {volume}"
+
+
 def faults(synod: str) -> Iterator[str]:
+    yield from only_new_clusters_get_the_hash_unasked()
     yield from keyspace_ports_stay_limited()
     yield from runbook_links_follow_the_value()
     yield from any_regions_work(synod)

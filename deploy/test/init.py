@@ -61,6 +61,8 @@ def mount(region: Region, root: Path) -> None:
         files = (region.find("ConfigMap", volume.get("configMap", {}).get("name")) or {}).get("data", {})
         if secret := region.find("Secret", volume.get("secret", {}).get("secretName")):
             files = {name: base64.b64decode(text).decode() for name, text in secret["data"].items()}
+            if items := volume["secret"].get("items"):
+                files = {item["path"]: files[item["key"]] for item in items}
         for name, text in files.items():
             (path / name).write_text(text.replace('"/etc/synod/', f'"{root}/etc/synod/'))
             (path / name).chmod(0o440)
@@ -103,8 +105,9 @@ def pod_faults(synod: str, region: Region, shop: Path) -> Iterator[str]:
                 yield f"{region.name} as {host}: {error}"
         if not handshake_error(tls, shop / "ca/ca.pem", "other.test"):
             yield "the handshake does not verify the name"
-        if Path(root, "etc/synod/operators/token").read_text().strip() != (shop / "admin.token").read_text().strip():
-            yield f"{region.name} has another admin token"
+        hashed = subprocess.check_output([synod, "token", "hash", shop / "admin.token"], text=True)
+        if [file.read_text() for file in Path(root, "etc/synod/operators").iterdir()] != [hashed]:
+            yield f"the pods of {region.name} have more than the admin token's hash, or another one"
 
 
 def scrape_faults(region: Region, shop: Path) -> Iterator[str]:

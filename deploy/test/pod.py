@@ -148,7 +148,9 @@ class Pod:
             return {name: self.translate(text, addresses) for name, text in data.items()}
         if "secret" in volume:
             name = volume["secret"]["secretName"]
-            return secrets.get(name, {}) if volume["secret"].get("optional") else secrets[name]
+            files = secrets.get(name, {}) if volume["secret"].get("optional") else secrets[name]
+            items = volume["secret"].get("items")
+            return {item["path"]: files[item["key"]] for item in items} if items else files
         if volume["name"] == "kubernetes":
             return {}
         files = {}

@@ -67,7 +67,7 @@
 
 {{- /*
 Sets .token if the pods mount the Secret synod-operators. That Secret comes from adminToken.value (.tokenData), from the
-certifier (.createsToken), or from the user.
+certifier (.createsToken), or from the user. With .mountsTokenHash, the nodes get only its key token-hash.
 */ -}}
 {{- define "synod.config.token" }}
   {{- $values := (first .).Values }}
@@ -86,6 +86,16 @@ certifier (.createsToken), or from the user.
   {{- else if or $config.token $byDefault $given.enabled $given.value $given.existingSecret }}
     {{- $_ := set $config "token" true }}
     {{- $existing := lookup "v1" "Secret" $config.namespace "synod-operators" }}
+    {{- /* A node before 0.9.0 takes a hash for a token, so an installation that may have one must ask for this. */}}
+    {{- $hasHash := hasKey ($existing.data | default dict) "token-hash" }}
+    {{- $byDefault := or $hasHash (and $config.seesCluster (not $existing) (not $given.existingSecret)) }}
+    {{- with lookup "apps/v1" "StatefulSet" $config.namespace "synod" }}
+      {{- $byDefault = contains `"key":"token-hash"` (toJson .spec) }}
+    {{- end }}
+    {{- $_ := set $config "mountsTokenHash" (ternary $given.hashOnly $byDefault (kindIs "bool" $given.hashOnly)) }}
+    {{- if and $config.mountsTokenHash $existing (not $hasHash) (not $given.value) }}
+      {{- fail "adminToken.hashOnly: the Secret synod-operators has no key token-hash. Add it, or set adminToken.value" }}
+    {{- end }}
     {{- /* With certificates=values the token is in secrets.yaml, and no object may depend on whether that is given. */}}
     {{- if $given.value }}
       {{- include "synod.config.tokenData" (append . $existing) }}
@@ -126,9 +136,18 @@ Arguments: root context, configuration, the existing Secret.
   {{- if not (contains (trim $value | sha256sum) $used) }}
     {{- $_ := set (set $data "token" (b64enc $value)) "used-values" (print $used (trim $value | sha256sum) "\n" | b64enc) }}
   {{- end }}
+  {{- if or $config.mountsTokenHash (hasKey $data "token-hash") }}
+    {{- /* The key may have several lines, each of which starts with a token. */}}
+    {{- $hashes := "" }}
+    {{- range regexFindAll "(?m)^[ \t]*[^#\\s].*" (get $data "token" | b64dec) -1 }}
+      {{- $token := regexFind "\\S+" . }}
+      {{- $hashes = print $hashes "sha256:" (sha256sum $token) (trim . | trimPrefix $token) "\n" }}
+    {{- end }}
+    {{- $_ := set $data "token-hash" (b64enc $hashes) }}
+  {{- end }}
   {{- $_ := set $config "ignoresTokenValue" (ne (get $data "token" | b64dec | trim) (trim $value)) }}
   {{- if not $config.seesCluster }}
-    {{- $_ := set $config "tokenData" (pick $data "token") }}
+    {{- $_ := set $config "tokenData" (pick $data "token" "token-hash") }}
   {{- else if or (not (deepEqual $data $existing.data)) (hasKey ($values.patches | default dict) "Secret/synod-operators") }}
     {{- $metadata := dict "annotations" (dict "helm.sh/hook" "pre-install,pre-upgrade" "helm.sh/resource-policy" "keep"
         "meta.helm.sh/release-name" (first .).Release.Name "meta.helm.sh/release-namespace" $config.namespace) }}

@@ -4,6 +4,7 @@
 {{- $permitWait := min (div (mul $gracePeriod 5) 6) (sub $gracePeriod 45) }}
 {{- $settings := deepCopy .settings }}
 {{- if .token }}{{ $_ := unset $settings "admin.token_file" }}{{ end }}
+{{- $tokenItems := ternary ", items: [{key: token-hash, path: token}]" "" (not (empty .mountsTokenHash)) }}
 {{- $scheme := ternary ", scheme: HTTPS" "" (hasKey $settings "http_tls.cert_file") }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -268,11 +269,11 @@ spec:
           emptyDir: {sizeLimit: 64Mi}
         {{- if .mountsDefaultToken }}
         - name: default-token
-          secret: {secretName: synod-operators, defaultMode: 0440, optional: true}
+          secret: {secretName: synod-operators, defaultMode: 0440, optional: true{{ $tokenItems }}}
         {{- end }}
         {{- if .token }}
         - name: operators
-          secret: {secretName: synod-operators, defaultMode: 0440}
+          secret: {secretName: synod-operators, defaultMode: 0440{{ $tokenItems }}}
         {{- end }}
         {{- with .bucket.secret }}
         - name: bucket

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
 use client::kubernetes::{KubernetesApi, KubernetesError, SERVICE_ACCOUNT_DIR};
+use settings::token::{format_hash, hash};
 
 use super::provision_plan::{Part, Secrets, Wanted};
 use super::secret::Secret;
@@ -44,6 +45,7 @@ async fn provision(store: &SecretStore, wanted: &Wanted) -> Result<()> {
         let token = layout::generate_token().context("cannot generate the admin token")?;
         let mut secret = Secret::new(TOKEN_SECRET, "Opaque");
         secret.write("token", token.trim());
+        secret.write("token-hash", &format_hash(hash(token.trim())));
         store.write(&secret).await?;
     }
 
