@@ -93,6 +93,12 @@ paxos::mutants! {
     RemovedNodeRejoins = "removed-node-rejoins", "U12";
     /// A node trusts a CA whose revocation list has been unusable since the node started.
     UnreadListIgnored = "unread-list-ignored", "U14";
+    /// The key of any node with a certificate from the cluster's CA has the role `admin`.
+    RemovedKeyAdministers = "removed-key-administers", "U16";
+    /// A node accepts a token of its file although that has been replaced.
+    ReplacedTokenAccepted = "replaced-token-accepted", "U17";
+    /// The replacement of a token is complete although a member has not responded.
+    SilenceConfirmsReplacement = "silence-confirms-replacement", "U18";
     /// A node with an empty disk is admitted whatever the assessment finds.
     JoinUnassessed = "join-unassessed", "V7";
     /// A join document is used although too few members have responded.

@@ -1,4 +1,4 @@
-//! Named admin tokens.
+//! Named admin tokens, and the replacement of a token in the nodes' token files.
 
 use serde::{Deserialize, Serialize};
 use storage::machine::AdminRole;
@@ -6,6 +6,9 @@ use storage::machine::AdminRole;
 /// A `GET` returns the [`TokenList`], and a `POST` of a [`TokenRequest`] returns a [`CreatedToken`]. A `DELETE` of this
 /// path followed by `/NAME` revokes a token.
 pub const PATH: &str = "/v1/tokens";
+
+/// A `POST` of a [`ReplacementRequest`] returns a [`ReplacementStatus`]. It may be repeated.
+pub const REPLACEMENT_PATH: &str = "/v1/token-replacement";
 
 /// How long before its creation a token that expires is accepted, in seconds. Without this bound, a node whose clock is
 /// far ahead would create tokens that outlast their lifetime, and one whose clock was reset would accept expired ones.
@@ -58,4 +61,21 @@ pub struct TokenList {
     pub tokens: Vec<TokenStatus>,
     /// Whether the list may be outdated, because the node has no quorum.
     pub stale: bool,
+}
+
+/// A request to replace a token of the nodes' token files. Both hashes have the form `sha256:HASH`.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ReplacementRequest {
+    /// The hash of the token that stops working.
+    pub old: String,
+    /// The hash of the token that gets its role.
+    pub new: String,
+}
+
+/// The progress of a replacement that is committed.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ReplacementStatus {
+    /// The names of the members that may not have applied it.
+    pub unconfirmed: Vec<String>,
 }

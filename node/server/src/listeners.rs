@@ -21,6 +21,7 @@ use tracing::{error, info};
 use transport::Transport;
 
 use crate::address_warning::AddressWarning;
+use crate::admin::held_credentials::NodeSecrets;
 use crate::admin::keyspaces::KeyspaceAdmin;
 use crate::admin::revocations::RevocationAdmin;
 use crate::bootstrap::BootstrapRoutes;
@@ -391,6 +392,7 @@ impl ServiceBuilder {
             listen: settings.listen,
             etcd_version: settings.etcd_version,
             admin_token_file: settings.admin_token_file.clone(),
+            secrets: Some(NodeSecrets::new(settings)),
             caller: Some(self.logs.caller.clone()),
             slow_writes: Some(self.slow_writes.clone()),
             commits: handles.consensus.commits(),

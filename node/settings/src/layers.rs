@@ -158,7 +158,7 @@ fn ignore_personal_token(file: &BTreeMap<String, Value>, environment: &mut BTree
     let is_in_file = file.contains_key(KEY) || ALIASES.iter().any(|(old, new)| *new == KEY && file.contains_key(*old));
     // A file that cannot be read stays in effect, and its error is reported with the setting.
     let is_personal =
-        |path: &Value| token::read(Path::new(&path.to_string())).is_ok_and(|first| token::is_named(&first));
+        |path: &Value| matches!(token::read(Path::new(&path.to_string())), Ok(Some(first)) if token::is_named(&first));
     if is_in_file && environment.get(KEY).is_some_and(is_personal) {
         environment.remove(KEY);
     }

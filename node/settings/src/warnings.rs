@@ -52,7 +52,8 @@ impl Settings {
 
     fn check_token_file(&self) -> Option<String> {
         let file = self.admin_token_file.as_ref()?;
-        let has_named_token = token::read_all(file).is_ok_and(|all| all.iter().any(|one| token::is_named(&one.secret)));
+        let is_named = |one: &token::FileToken| one.secret.as_deref().is_some_and(token::is_named);
+        let has_named_token = token::read_all(file).is_ok_and(|all| all.iter().any(is_named));
         has_named_token.then(|| {
             format!(
                 "admin.token_file {} holds a token from `synod token create`, so this node ignores its role, expiry and \

@@ -7,6 +7,7 @@ mod abstention;
 mod backup;
 pub mod capacity;
 mod connection_error;
+mod credentials;
 mod drain;
 mod goal;
 mod initial_sync;
@@ -37,6 +38,7 @@ pub use backup::BackupStatus;
 pub use connection_error::ConnectionErrorStatus;
 pub use control::abstention::Abstention;
 pub use control::host_silence::HostProbeState;
+pub use credentials::{CredentialsStatus, HeldCredential};
 pub use drain::DrainResult;
 pub use goal::{GoalChangeStatus, GoalStatus};
 pub use initial_sync::InitialSync;
@@ -149,6 +151,9 @@ pub struct NodeStatus {
     /// Why this node would deny its own `synod drain`. Only `/v1/status` of `default` reports this.
     #[serde(default)]
     pub drain_access_error: Option<String>,
+    /// The credentials that this node holds. Only `/v1/status` of `default` reports this, and no release before 0.9.0.
+    #[serde(default)]
+    pub credentials: Option<CredentialsStatus>,
     /// In `default`: at which other address than its recorded one this node runs, and the command that records it.
     #[serde(default)]
     pub address_error: Option<String>,

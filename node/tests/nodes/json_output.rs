@@ -101,6 +101,8 @@ const CASES: &str = "\
 0 /directory        man-pages pages
 0 /secret           token create oncall --role viewer --expires 2w
 0 /tokens/0/name    token list
+1 /risks            token replace --token-file missing
+1 /risks            token hash missing
 0 /revoked          token revoke oncall";
 
 /// Returns the commands without subcommands, as the help lists them.

@@ -77,6 +77,7 @@ pub mod packing;
 mod parity;
 mod ping;
 mod port_probe;
+pub mod proof;
 mod queue;
 mod quic;
 pub mod rejection;

@@ -125,7 +125,7 @@ impl Credentials {
             .map_err(|error| tls(PemError::Verifier(error)))
     }
 
-    fn leaf(&self) -> &CertificateDer<'static> {
+    pub(super) fn leaf(&self) -> &CertificateDer<'static> {
         self.chain
             .first()
             .expect("`pem::certificates` rejects a file without certificates")

@@ -10,7 +10,7 @@ use crate::keyspace_client::AdminTarget;
 use crate::reference::all_commands;
 
 /// The commands that take no flags for the admin port of a running cluster, with their subcommands.
-const NO_ADMIN_PORT: [&str; 15] = [
+const NO_ADMIN_PORT: [&str; 16] = [
     "backup keygen",
     "bench",
     "certs",
@@ -27,6 +27,7 @@ const NO_ADMIN_PORT: [&str; 15] = [
     "snapshot convert",
     "snapshot status",
     "start",
+    "token hash",
 ];
 
 /// The commands whose `--endpoints` has another variable and default.

@@ -14,7 +14,7 @@ use admin_api::recovery::{
 };
 use admin_api::revocations::{self, RevocationRequest, RevokedNode};
 use admin_api::rollback::{self, RollbackRequest, RollbackStatus};
-use admin_api::tokens::{self, CreatedToken, TokenList, TokenRequest};
+use admin_api::tokens::{self, CreatedToken, ReplacementRequest, ReplacementStatus, TokenList, TokenRequest};
 use control::comparison::ComparisonStatus;
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -122,6 +122,11 @@ pub fn create_token(request: &TokenRequest) -> Call<CreatedToken> {
 /// Revokes a named token. A repetition changes nothing.
 pub fn revoke_token(name: &str) -> Call<IgnoredAny> {
     token_call("DELETE", &format!("{}/{name}", tokens::PATH), EachEndpoint)
+}
+
+/// Replaces a token of the nodes' token files. A repetition only reports the progress.
+pub fn replace_token(request: &ReplacementRequest) -> Call<ReplacementStatus> {
+    token_call("POST", tokens::REPLACEMENT_PATH, EachEndpoint).with_body(request)
 }
 
 fn token_call<T>(method: &'static str, path: &str, retry: RetryPolicy) -> Call<T> {

@@ -52,7 +52,7 @@ impl From<RequestError> for EndpointFailure {
             | RequestError::InvalidRequest(_)
             | RequestError::Runtime(_)
             | RequestError::Connect { .. } => FailureKind::Unavailable,
-            RequestError::Token(_) => FailureKind::Denied,
+            RequestError::Token(_) | RequestError::NoNodeKey(_) | RequestError::NodeKey(_) => FailureKind::Denied,
             _ => FailureKind::Unknown,
         };
         EndpointFailure {

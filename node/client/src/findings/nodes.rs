@@ -38,6 +38,19 @@ pub(super) fn find_warnings(survey: &Survey<'_>) -> Vec<Finding> {
         Some(warning("A node cannot request a maintenance permit.", &text))
     }));
 
+    let outdated = live.nodes.iter().filter_map(|(_, status)| {
+        let is_outdated = status.credentials.as_ref()?.lists_replaced_token && !status.is_excluded();
+        is_outdated.then_some(status.name.as_str())
+    });
+    let outdated = Vec::from_iter(outdated).join(", ");
+    if !outdated.is_empty() {
+        let text = format!(
+            "admin.token_file of {outdated} lists a replaced token, which a cluster that is restored there would \
+             accept: install the new hash (docs/operating/security.md#replace-the-admin-token)"
+        );
+        findings.push(warning("A token file is outdated.", &text));
+    }
+
     let regions = name_warnings(live.newest().members().iter().map(|member| member.region.as_str()));
     findings.extend(
         regions

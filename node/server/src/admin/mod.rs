@@ -5,6 +5,7 @@ pub mod stop_intent;
 
 pub(crate) mod assessor;
 pub(crate) mod change_lock;
+pub(crate) mod held_credentials;
 pub(crate) mod keyspaces;
 pub(crate) mod leadership;
 pub(crate) mod reconfigure;
@@ -13,4 +14,5 @@ pub(crate) mod removal;
 pub(crate) mod revocations;
 pub(crate) mod rollback;
 pub(crate) mod token_check;
+pub(crate) mod token_replacement;
 pub(crate) mod tokens;

@@ -42,7 +42,7 @@ impl Redactor {
         let variables = std::env::vars_os().filter(|(name, _)| is_secret_variable(&name.to_string_lossy()));
         let values = variables.filter_map(|(_, value)| value.into_string().ok());
         let tokens = token_file.and_then(|file| token::read_all(file).ok());
-        Redactor::new(values.chain(tokens.into_iter().flatten().map(|token| token.secret)))
+        Redactor::new(values.chain(tokens.into_iter().flatten().filter_map(|token| token.secret)))
     }
 
     fn new(secrets: impl Iterator<Item = String>) -> Redactor {

@@ -15,6 +15,7 @@ use prometheus::Registry;
 use settings::ListenAddresses;
 
 use super::{DrillRecord, OtherKeyspaces, SlowWriteSurvey};
+use crate::admin::held_credentials::NodeSecrets;
 use crate::calls::CallClient;
 
 /// The shared state of the admin routes of one log.
@@ -45,6 +46,8 @@ pub struct AdminState {
     pub etcd_version: settings::EtcdVersion,
     /// The file with the admin token. With `None`, every client on this machine is an administrator.
     pub admin_token_file: Option<PathBuf>,
+    /// The node's keys and other credentials; `None` in tests without a transport.
+    pub(crate) secrets: Option<NodeSecrets>,
     /// Calls other nodes; `None` in tests without a transport.
     pub(crate) caller: Option<CallClient>,
     /// The slow writes of all keyspaces; `None` in tests without a transport.

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Extension, Json, Router};
 use base::audit::{Actor, Event, Outcome};
-use settings::Settings;
+use settings::{PeerCertificateFiles, Settings};
 use storage::machine::AdminRole;
 
 use super::admin_auth::{self, Credentials};
@@ -30,19 +30,24 @@ pub(super) async fn report_existing(Extension(audit): Extension<AuditEntry>) -> 
 
 /// Returns the routes of a node without data.
 pub(crate) fn routes(settings: &Settings, coordinator: Coordinator) -> Router {
-    let state = (coordinator, settings.admin_token_file.clone());
+    let state = (
+        coordinator,
+        settings.admin_token_file.clone(),
+        settings.certificates.clone(),
+    );
     Router::new().route(PATH, post(create)).with_state(state)
 }
 
 /// Authorizes, executes and audits the request.
 async fn create(
-    State((coordinator, token_file)): State<(Coordinator, Option<PathBuf>)>,
+    State((coordinator, token_file, certificates)): State<(Coordinator, Option<PathBuf>, PeerCertificateFiles)>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     headers: HeaderMap,
 ) -> Response {
     let credentials = Credentials::of(peer.ip(), &headers);
     let begin_audit = |actor| AuditEntry::new(Event::new(ACTION, &actor));
-    let caller = match admin_auth::authenticate_without_state(token_file.as_deref(), &credentials) {
+    let caller = match admin_auth::authenticate_without_state(token_file.as_deref(), &certificates, &credentials).await
+    {
         Ok(caller) => caller,
         Err(error) => return deny(&begin_audit(Actor::anonymous(Some(peer))), error),
     };

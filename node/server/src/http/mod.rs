@@ -26,7 +26,7 @@
 //! * `/v1/listeners`: how clients reach the keyspaces (`listeners`).
 //! * `/v1/certificates`: the loaded certificates and CAs ([`certificates`]).
 //! * `POST /v1/move-leader`: transfers leadership ([`leadership`]).
-//! * `/v1/tokens`: named admin tokens ([`tokens`]).
+//! * `/v1/tokens`, `POST /v1/token-replacement`: admin tokens ([`tokens`]).
 //! * `/keyspaces/NAME/…`: the routes of one keyspace (`dispatch`).
 //!
 //! Any client that reaches the port may read the cluster's status. Everything else needs a role ([`routes`]), which
@@ -50,6 +50,7 @@ pub(crate) mod leadership;
 pub(crate) mod listeners;
 mod log_level;
 pub(crate) mod maintenance;
+mod node_key;
 mod overview;
 mod reconfigure;
 pub(crate) mod recovery;
@@ -402,6 +403,7 @@ mod tests {
             },
             etcd_version: settings::EtcdVersion::DEFAULT,
             admin_token_file: None,
+            secrets: None,
             caller: None,
             slow_writes: None,
             commits: CommitTracker::default(),

@@ -24,6 +24,9 @@ impl AdminState {
         {
             Arc::make_mut(&mut node).drain_access_error = Some(error.to_string());
         }
+        if self.others.is_some() {
+            Arc::make_mut(&mut node).credentials = crate::admin::held_credentials::report(self);
+        }
         if let Some(warning) = (self.others.as_ref()).and_then(|others| others.address_warning.current(&node)) {
             Arc::make_mut(&mut node).address_error = Some(warning);
         }

@@ -94,6 +94,7 @@ pub const ROUTES: &[Route] = &[
     route(Admin, "GET", &["/v1/tokens"], "token.list", Query),
     route(Admin, "POST", &["/v1/tokens"], "token.create", Cluster),
     route(Admin, "DELETE", &["/v1/tokens/{name}"], "token.revoke", Cluster),
+    route(Admin, "POST", &["/v1/token-replacement"], "token.replace", Cluster),
 ];
 
 const fn public(method: &'static str, paths: &'static [&'static str]) -> Route {

@@ -9,8 +9,7 @@ use std::collections::VecDeque;
 use axum::http::HeaderValue;
 use parking_lot::Mutex;
 use ring::rand::SystemRandom;
-
-use crate::admin::tokens::hash;
+use settings::token::hash;
 
 /// The number of logins that a node keeps. One more ends the one that has been idle for the longest time.
 const MAX_LOGINS: usize = 1024;

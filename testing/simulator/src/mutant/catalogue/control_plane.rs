@@ -411,6 +411,27 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             expected: Elsewhere(Replies),
         },
         CatalogueEntry {
+            name: "removed-key-administers",
+            title: "A removed node that administers",
+            change: "The key of any node with a certificate from the cluster's CA has the role `admin`.",
+            outcome: "Whoever has the retired machine downloads every keyspace, with all later writes.",
+            expected: Elsewhere(Replies),
+        },
+        CatalogueEntry {
+            name: "replaced-token-accepted",
+            title: "A replaced token that still works",
+            change: "A node accepts a token of its file although that has been replaced.",
+            outcome: "A leaked token keeps its access until the file is edited on every machine.",
+            expected: Elsewhere(Replies),
+        },
+        CatalogueEntry {
+            name: "silence-confirms-replacement",
+            title: "A replacement that a member has missed",
+            change: "The replacement of a token is complete although a member has not responded.",
+            outcome: "A recovery from that member brings the old token back.",
+            expected: Elsewhere(Replies),
+        },
+        CatalogueEntry {
             name: "catalogue-barrier-skipped",
             title: "A step towards outdated members",
             change: "A leader changes the members of its keyspace without first catching up in `default`.",
