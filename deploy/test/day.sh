@@ -124,7 +124,7 @@ renew_certificates() {
 restore_a_tenant() {
     follow docs/operating/backup.md --all-keyspaces
     client orders del --prefix day/
-    follow docs/operating/keyspaces.md 'snapshot status backups/orders'
+    follow docs/operating/keyspaces.md 'backup rollback orders'
 }
 
 lose_a_region() {

@@ -65,6 +65,8 @@ pub struct OmittedSettings {
     pub local_reads: bool,
     /// The size limit, and the requirement of an own client CA.
     pub policy: KeyspacePolicy,
+    /// In a backup of `default`, the random ID of its history, or 0 if it had none yet.
+    pub history_id: u64,
 }
 
 impl OmittedSettings {
@@ -76,6 +78,7 @@ impl OmittedSettings {
         }
         if let Some((keyspaces, placement)) = Keyspaces::from_row(key, value) {
             self.placement = placement.map(|placed| placed.rule.clone());
+            self.history_id = keyspaces.followed;
             self.write_limit = keyspaces.write_limit.map(u32::from);
             self.local_reads = keyspaces.reads.write_within().is_some();
         }

@@ -147,7 +147,10 @@ pub use range::{Page, RangeSummary};
 pub use reader::{Flusher, ReadError, Reader};
 pub use recovery::{LogReferences, RecoveryCommand};
 pub use reply::{DeleteRangeReply, KeyValue, OpReply, OpResult, PutReply, RangeReply, Revision, TxnReply};
-pub use rollback::{RollbackCommand, RollbackOutcome, RollbackPage, RollbackPhase, RollbackProgress, RollbackStep};
+pub use rollback::{
+    PrefixChanges, PrefixPage, RollbackCommand, RollbackOutcome, RollbackPage, RollbackPhase, RollbackProgress,
+    RollbackStep, SkipReason,
+};
 pub use sessions::is_session;
 pub use state_row::{KeyVersion, StateRow, progress_row};
 pub use validate::{RequestLimits, validate, validate_range, validate_txn};

@@ -117,6 +117,16 @@ paxos::mutants! {
     RollbackUncompacted = "rollback-uncompacted", "B13";
     /// A snapshot includes the versions of a switch that is still being applied.
     PartialSwitchCopied = "partial-switch-copied", "B14";
+    /// A rollback that may repeat an earlier one needs no further consent.
+    RepetitionUnnoticed = "repetition-unnoticed", "B17";
+    /// A rollback of a prefix changes a key that is attached to another lease.
+    HeldKeyRolledBack = "held-key-rolled-back", "B18";
+    /// A rollback of a prefix attaches a key to a later lease with the same ID.
+    LaterLeaseTaken = "later-lease-taken", "B18";
+    /// A rollback of a prefix changes a key that was written after it began.
+    LaterWriteRolledBack = "later-write-rolled-back", "B19";
+    /// A transaction of a prefix's rollback does not compare the revisions of its keys.
+    StalePlanApplied = "stale-plan-applied", "B19";
     /// A purge takes effect although the keyspace was undeleted and deleted again.
     LaterDeletionPurged = "later-deletion-purged", "S9";
     /// The change index is used for revisions that an older build has applied.

@@ -61,6 +61,12 @@ impl PrintedCommand {
         command
     }
 
+    /// Appends an option that is a single word.
+    pub(super) fn with_flag(mut self, flag: &str) -> PrintedCommand {
+        self.arguments.push(flag.to_owned());
+        self
+    }
+
     /// Inserts words before all other arguments.
     pub(super) fn starting_with(mut self, words: &[&str]) -> PrintedCommand {
         self.arguments.splice(..0, words.iter().map(ToString::to_string));

@@ -66,7 +66,7 @@ enum Command {
     Restore(Box<restore::RestoreArgs>),
     /// Creates a private key for encrypted backups, and prints its public key
     Keygen(crate::encryption::KeygenArgs),
-    /// Returns a running keyspace to a time or a revision, and discards all later writes
+    /// Returns a running keyspace, or the keys with a prefix, to a time, a revision or a backup file
     Rollback(Box<rollback::RollbackArgs>),
 }
 

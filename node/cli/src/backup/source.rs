@@ -29,7 +29,7 @@ pub(super) struct SourceArgs {
     #[arg(long, value_name = "FILE", env = "SYNOD_SETTINGS")]
     settings: Option<PathBuf>,
     #[command(flatten)]
-    bucket: BucketFlags,
+    pub(super) bucket: BucketFlags,
     /// Selects a cluster by its name or ID, if the archive has several
     #[arg(long, value_name = "CLUSTER")]
     cluster: Option<String>,

@@ -6,6 +6,7 @@ mod client_port;
 mod convert;
 mod decrypted;
 mod download;
+pub(crate) mod files;
 mod keyspace;
 mod node;
 mod save;

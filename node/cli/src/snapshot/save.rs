@@ -27,7 +27,7 @@ use crate::encryption::RecipientFlags;
 use crate::output::{is_json, print_json, progress_bar};
 
 /// The default timeout for the next bytes from a node. It is longer than the node's own timeout.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The default timeout for connecting to a client port.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 

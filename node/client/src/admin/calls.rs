@@ -13,13 +13,13 @@ use admin_api::recovery::{
     self, DeleteFencedRequest, DeleteFencedResponse, RecoverRequest, RecoverResponse, RejoinRequest, RejoinResponse,
 };
 use admin_api::revocations::{self, RevocationRequest, RevokedNode};
-use admin_api::rollback::{self, RollbackRequest, RollbackStatus};
+use admin_api::rollback::{self, PrefixRequest, RollbackRequest, RollbackStatus};
 use admin_api::tokens::{self, CreatedToken, TokenList, TokenRequest};
 use control::comparison::ComparisonStatus;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use status::KeyspaceStatus;
-use storage::machine::{CopyChange, KeyspaceTombstone, MirrorPage};
+use storage::machine::{CopyChange, KeyspaceTombstone, MirrorPage, PrefixChanges};
 
 use super::call::RetryPolicy::{self, AtMostOnce, EachEndpoint};
 use super::call::{Call, Scope};
@@ -200,6 +200,11 @@ pub fn roll_back_migration(retry: RetryPolicy) -> Call<u64> {
 /// Proposes one step of a rollback, or reads its status.
 pub fn propose_rollback_step(request: &RollbackRequest, retry: RetryPolicy) -> Call<RollbackStatus> {
     step_call(rollback::PATH, retry).with_body(request)
+}
+
+/// Rolls back a range of keys, or tells what that would change.
+pub fn roll_back_keys(request: &PrefixRequest, retry: RetryPolicy) -> Call<PrefixChanges> {
+    step_call(rollback::PREFIX_PATH, retry).with_body(request)
 }
 
 /// All steps of imports and rollbacks are idempotent.

@@ -85,7 +85,7 @@ pub const ROUTES: &[Route] = &[
     route(Admin, "POST", &["/v1/migration", "/v1/copy"], "import.step", Keyspace),
     route(Admin, "POST", &["/v1/migration/page", "/v1/copy/page"], "import.compare", Query),
     route(Admin, "POST", &["/v1/migration/rollback", "/v1/copy/back"], "migration.rollback", Keyspace),
-    route(Admin, "POST", &["/v1/rollback"], "rollback.step", Keyspace),
+    route(Admin, "POST", &["/v1/rollback", "/v1/rollback/keys"], "rollback.step", Keyspace),
     route(Admin, "POST", &["/v1/recovery"], "recovery.start", ClusterOrDryRun(recovery::inspect)),
     route(Admin, "POST", &["/v1/recovery/rejoin"], "recovery.rejoin", Cluster),
     route(Admin, "POST", &["/v1/recovery/delete-fenced"], "recovery.delete_fenced",

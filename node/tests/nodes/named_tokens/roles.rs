@@ -33,7 +33,7 @@ const EXPECTED: &[(&str, &str, &str)] = &[
     (ADMINS, "POST", "/v1/reconfigure /v1/keyspaces /v1/rollback /v1/tokens /v1/revocations /v1/migration /v1/copy"),
     (ADMINS, "POST", "/v1/recovery /v1/recovery/rejoin /v1/recovery/delete-fenced"),
     (ADMINS, "POST", "/v1/migration/page /v1/copy/page /v1/migration/rollback /v1/copy/back"),
-    (ADMINS, "POST", "/v1/comparison/trust /v1/bootstrap"),
+    (ADMINS, "POST", "/v1/comparison/trust /v1/bootstrap /v1/rollback/keys"),
     (ADMINS, "GET", "/v1/tokens"),
     (ADMINS, "DELETE", "/v1/tokens/{name}"),
 ];

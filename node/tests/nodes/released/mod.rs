@@ -14,6 +14,7 @@
 //! | `137e5712.tar.xz` | build 137e5712: like `63a90444.tar.xz` | up to state 10, commands 9 |
 //! | `eb716fb0.tar.xz` | build eb716fb0: likewise | the same |
 //! | `empty-0.4.0.snap` | build 04ea1173: a backup of slot 0 | backups 1 |
+//! | `orders-0.8.0.snap` | release 0.8.0: a backup with the keys `order/1` and `order/2` | backups 1 |
 //!
 //! The first log contains a change of the quorum system and a change of a role, and its store is compacted at revision 77.
 //! The others contain leases, users, a role and a change of the quorum system. The `*.json` files are the responses

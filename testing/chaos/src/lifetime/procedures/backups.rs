@@ -30,7 +30,8 @@ impl Lifetime {
         let (point, flags) = self.pick_point(&name).await?;
         let writer = self.writers[&name].writer.clone();
         let before = writer.ledger().highest();
-        self.require(&format!("backup rollback {name} {flags} --yes")).await?;
+        self.require(&format!("backup rollback {name} {flags} --yes --again"))
+            .await?;
         writer.ledger().discard_after(point, before);
         Ok(true)
     }
