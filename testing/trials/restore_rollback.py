@@ -147,7 +147,8 @@ def rollback(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
         good, revision = read_state(cluster)
         cluster.await_archived("orders", revision)
         settings = cluster.keyspace_settings()
-        words = ["backup", "rollback", "orders", "--revision", str(revision), "--yes", "--work-dir", cluster.folder]
+        words = ["backup", "rollback", "orders", "--revision", str(revision), "--yes", "--again"]
+        words += ["--work-dir", cluster.folder]
         held = [kill_at_each_step(cluster, words, good, kills_nodes) for kills_nodes in (False, True)]
         held.append(roll_back_under_writes(cluster, words, good))
         held.append(require(cluster.keyspace_settings() == settings, f"the settings are still {settings['orders']}"))

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use admin_api::rollback::{PATH, RollbackRequest, RollbackStatus, TOMBSTONES_PATH};
+use admin_api::rollback::{PATH, PREFIX_PATH, PrefixRequest, RollbackRequest, RollbackStatus, TOMBSTONES_PATH};
 use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
@@ -13,7 +13,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use status::capacity::CapacityError;
-use storage::machine::{KeyspaceTombstone, KvError, LogCommand, RollbackStep};
+use storage::machine::{KeyspaceTombstone, KvError, LogCommand, PrefixChanges, PrefixPage, RollbackStep};
 
 use super::audit::AuditEntry;
 use super::import::{ErrorResponse, MAX_BODY_BYTES, render};
@@ -22,8 +22,11 @@ use crate::admin::rollback;
 use crate::directory::AdminState;
 
 pub(super) fn router() -> Router<Arc<AdminState>> {
-    let steps = Router::new().route(PATH, post(execute).layer(DefaultBodyLimit::max(MAX_BODY_BYTES)));
-    steps.route(&format!("{TOMBSTONES_PATH}/{{name}}"), get(tombstone))
+    let limit = DefaultBodyLimit::max(MAX_BODY_BYTES);
+    Router::new()
+        .route(PATH, post(execute).layer(limit))
+        .route(PREFIX_PATH, post(roll_back_keys).layer(limit))
+        .route(&format!("{TOMBSTONES_PATH}/{{name}}"), get(tombstone))
 }
 
 async fn execute(
@@ -44,8 +47,30 @@ async fn execute(
         Some(RollbackStep::Close) => audit.action("rollback.close"),
         _ => audit.skip(),
     }
-    let reason = match rollback::execute(&log, payload).await {
-        Err(ImportError::Rejected(KvError::OtherCopy)) => "another rollback has begun meanwhile".to_owned(),
+    render_step(rollback::execute(&log, payload).await)
+}
+
+async fn roll_back_keys(
+    State(log): State<Arc<AdminState>>,
+    Extension(audit): Extension<AuditEntry>,
+    Json(request): Json<PrefixRequest>,
+) -> Result<Json<PrefixChanges>, ErrorResponse> {
+    // The audit log has the rollback's first and last step.
+    audit.skip();
+    let Some(page) = PrefixPage::decode(&STANDARD.decode(request.page).unwrap_or_default()) else {
+        return render(Err(ImportError::UnknownStep));
+    };
+    render_step(rollback::roll_back_keys(&log, page, request.rollback).await)
+}
+
+fn render_step<T>(result: Result<T, ImportError>) -> Result<Json<T>, ErrorResponse> {
+    let reason = match result {
+        Err(ImportError::Rejected(KvError::OtherCopy)) => {
+            "another command has ended this rollback, or has begun a new one".to_owned()
+        }
+        Err(ImportError::Rejected(KvError::NoSpace)) => {
+            "the alarm NOSPACE is raised: raise the size limit or storage.quota_bytes, and disarm it".to_owned()
+        }
         Err(ImportError::Capacity(error)) if error != CapacityError::Unmeasured => error.to_string(),
         result => return render(result),
     };

@@ -1,13 +1,32 @@
 //! `synod backup rollback`, restores under the name of a purged keyspace, and repeated restores.
 
+mod files;
+mod interruptions;
+mod prefix;
+
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
 use super::{Node, etcdctl, try_etcdctl};
+use crate::support::Cluster;
 use crate::support::admin::run_failing;
 
 impl Node {
+    /// Starts a cluster with the keyspace `orders`, and without continuous backup.
+    async fn start_without_archive() -> Node {
+        let mut cluster = Cluster::prepare(1, "majority");
+        let [orders, before] = cluster.members[0].serve_keyspaces(["orders", "before"]);
+        cluster.bootstrap().await;
+        let node = Node {
+            cluster,
+            orders,
+            before,
+        };
+        node.run("keyspace create orders --home region-1").await;
+        node
+    }
+
     /// Creates `orders` with a backup URL of its own.
     async fn create_placed_orders(&self, url: &str) {
         let accept = "--accept-risk one-disk --accept-risk one-zone --accept-risk one-region";

@@ -3,8 +3,11 @@
 //! The earlier state is first *staged*: its pages go through the log into rows that no client sees. Once it is
 //! committed, the next entry begins with the *switch* (`switch`). Users, roles and settings are not affected.
 //!
+//! A rollback of only some keys (`prefix`) stages nothing, and has only the steps `Begin` and `Close`.
+//!
 //! The commands come from a process that may crash, be restarted, or run twice at once.
 
+mod prefix;
 mod switch;
 #[cfg(test)]
 mod tests;
@@ -12,6 +15,7 @@ mod tests;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub use self::prefix::{PrefixChanges, PrefixPage, SkipReason};
 use super::apply::StateMachine;
 use super::command::{Command, Put};
 use super::copying::CopiedVersion;
@@ -46,7 +50,8 @@ pub struct RollbackCommand {
 pub enum RollbackStep {
     /// Begins the rollback with the next number, and discards the pages of an unfinished one.
     Begin {
-        /// A revision that the store will exceed, in addition to its own. No staged version is newer.
+        /// A revision that the store will exceed, in addition to its own. No staged version is newer. For a
+        /// rollback of some keys, the store's revision.
         floor: i64,
     },
     /// Stores a page. The leases come first, and then the keys in order.
@@ -286,6 +291,20 @@ impl UnfinishedSwitch {
 }
 
 impl RollbackProgress {
+    /// Returns the revision that marks this rollback in the store's history: that of its switch, or else its floor.
+    #[must_use]
+    pub fn revision(&self) -> i64 {
+        self.outcome.map_or(self.floor, |outcome| outcome.revision)
+    }
+
+    /// B17: returns whether a rollback to a state with `revision` could be a repetition of this one or of an earlier
+    /// one. The store remembers only its last rollback, and a relative time selects another state each time, so it is
+    /// not enough to compare sources.
+    #[must_use]
+    pub fn may_be_repeated_by(&self, revision: i64) -> bool {
+        revision < self.revision() && !mutated(StorageMutant::RepetitionUnnoticed)
+    }
+
     /// Returns the revision of the versions that the switch adds to a store at `revision`.
     fn switch_revision(&self, revision: i64) -> i64 {
         revision.max(self.floor) + 1

@@ -255,9 +255,27 @@ fn a_node_crashes_during_the_switch() {
     assert_eq!(rows(&crashed), rows(&store));
 }
 
+fn a_finished_rollback_is_repeated() {
+    let (target, mut store) = earlier_and_later();
+    let is_repeated = |store: &TestStore, state: &TestStore| {
+        let last = store.reader().rollback_progress().expect("memory");
+        last.may_be_repeated_by(state.progress().revision.0)
+    };
+    assert!(!is_repeated(&store, &target));
+    assert_eq!(send(&mut store, 1, &steps(&target, 2)), Ok(()));
+    assert_eq!(send(&mut store, 1, &[RollbackStep::Close]), Ok(()));
+    assert!(is_repeated(&store, &target), "a repetition is not noticed");
+    assert!(!is_repeated(&store, &store));
+}
+
 #[test]
 fn each_rule_is_needed() {
     mutant::assert_killed(&[
+        (
+            StorageMutant::RepetitionUnnoticed,
+            a_finished_rollback_is_repeated,
+            "is not noticed",
+        ),
         (StorageMutant::RollbackIncomplete, a_page_is_lost, "a partial state"),
         (
             StorageMutant::RollbackUncompacted,

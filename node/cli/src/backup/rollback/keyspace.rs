@@ -3,13 +3,16 @@
 use std::time::{Duration, Instant};
 
 use admin_api::import::ImportInfo;
-use admin_api::rollback::{RollbackRequest, RollbackStatus};
+use admin_api::rollback::{PrefixRequest, RollbackRequest, RollbackStatus};
 use anyhow::{Result, bail};
 use backup::RestoreSteps;
+use base::space::ByteSize;
 use client::admin::import::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, retry_until};
 use client::admin::{AdminError, RetryPolicy, calls};
 use status::{BackupStatus, NodeStatus};
-use storage::machine::{CopyStep, RollbackCommand, RollbackPage, RollbackProgress, RollbackStep};
+use storage::machine::{
+    CopyStep, PrefixChanges, PrefixPage, RollbackCommand, RollbackPage, RollbackProgress, RollbackStep,
+};
 
 use crate::keyspace_client::AdminTarget;
 use crate::output::progress_bar;
@@ -67,6 +70,28 @@ impl<'a> LiveKeyspace<'a> {
                 Some(error) => Err(CopyError::Transient(format!("archiving of {name} fails: {error}"))),
             }
         })?)
+    }
+
+    /// Checks that every replica has room for `stored` more bytes in the store, and `journal` in the journal.
+    pub(super) fn check_capacity(&self, stored: u64, journal: u64) -> Result<()> {
+        let status = self.read_status()?;
+        let total = status.store_bytes + stored;
+        // Above the limit, the next write of a client would raise the alarm in the middle of the rollback.
+        if let Some(limit) = status.size_limit.filter(|limit| *limit < total) {
+            let (total, limit) = (ByteSize(total), ByteSize(limit));
+            bail!(
+                "the store would have {total}, and its size limit is {limit}: raise it with \
+                 synod keyspace limit {} --size-limit SIZE",
+                self.name()
+            );
+        }
+        Ok(self.read_limits()?.capacity.check(journal + stored, total)?)
+    }
+
+    /// Rolls back the first keys of `page`, in the rollback with this number and source. Without them, it is a dry run.
+    pub(super) fn send_keys(&mut self, page: &PrefixPage, id: Option<(u64, u64)>) -> Result<PrefixChanges> {
+        let call = calls::roll_back_keys(&PrefixRequest::of(page, id), RetryPolicy::For(STEP_RETRY_TIMEOUT));
+        Ok(self.sender.call(&call)?)
     }
 
     /// Proposes one step of the rollback with this number and source.

@@ -1,45 +1,90 @@
-//! Rebuilds and checks the state to which a keyspace is rolled back. Nothing changes in the cluster.
+//! Finds and checks the state to which a keyspace is rolled back. Nothing changes in the cluster.
 
-use anyhow::{Context, Result, bail};
-use archive::{ArchiveReader, BucketUrl, History, RestoredKeyspace, RunningCluster, Target};
-use backup::RestoreSteps;
-use base::space::ByteSize;
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+use archive::{ArchiveReader, BucketUrl, History, RunningCluster, Timestamp};
+use backup::{BackupDirectory, BackupSummary, RestoreSteps};
 use settings::keyspace::DEFAULT;
-use tempfile::TempDir;
 
-use super::RollbackArgs;
+use super::consent::current_command;
 use super::keyspace::LiveKeyspace;
+use super::{RollbackArgs, UNCHANGED};
 use crate::backup::command_line::PrintedCommand;
 use crate::backup::final_upload::last_archived_revision;
 use crate::backup::lineage::{choices, list_kept};
-use crate::backup::live::{LiveCluster, is_same_archive};
+use crate::backup::live::LiveCluster;
 use crate::backup::node_backup::{NodeBackup, hex};
 use crate::backup::origin;
-use crate::backup::restore::{rebuild, rebuild_allowing_idle};
-use crate::restore::{MAX_JOURNAL_BYTES, fetch_tombstone};
+use crate::backup::restore::rebuild_allowing_idle;
+use crate::restore::{choose_bump, fetch_tombstone, served_revision};
+use crate::snapshot::files::with_backup;
 use crate::work_directory::work_directory;
 
 /// More revisions than a lost keyspace can have served after the end of its archive.
 const UNARCHIVED_REVISIONS: i64 = 1_000_000_000;
 
-/// A verified state, ready to be staged.
+/// A verified state, ready to be sent.
 pub(super) struct RollbackPlan {
-    pub(super) restored: RestoredKeyspace,
     pub(super) steps: RestoreSteps,
+    /// Whether the running keyspace itself has had this state.
+    pub(super) is_own: bool,
+    /// The time of the state, if a time has selected it. Otherwise the archive may only know a much earlier one.
+    pub(super) time: Option<Timestamp>,
     /// Identifies the state, and how it is split into pages.
     pub(super) source: u64,
-    /// The highest revision that earlier keyspaces of this name may have served.
+    /// The highest revision that the state's store, or an earlier keyspace of this name, may have served.
     pub(super) floor: i64,
-    /// The archive from which the state comes.
-    pub(super) url: BucketUrl,
+    /// The archive from which the state comes, unless it is a backup file.
+    pub(super) url: Option<BucketUrl>,
     /// The command that selects the same state again.
     pub(super) command: PrintedCommand,
-    _dir: TempDir,
 }
 
 impl RollbackPlan {
-    pub(super) fn build(args: &RollbackArgs, keyspace: &LiveKeyspace<'_>) -> Result<RollbackPlan> {
-        let (name, command) = (&args.name, PrintedCommand::current("rollback"));
+    /// Calls `roll_back` with the plan, whose temporary files are removed afterwards.
+    pub(super) fn with(
+        args: &RollbackArgs,
+        keyspace: &mut LiveKeyspace<'_>,
+        roll_back: impl FnOnce(&RollbackPlan, &mut LiveKeyspace<'_>) -> Result<()>,
+    ) -> Result<()> {
+        let Some(from) = &args.from else {
+            let dir = work_directory(args.work_dir.as_deref()).context(UNCHANGED)?;
+            let plan = RollbackPlan::from_archive(args, keyspace, &dir.path().join("rollback.snap"));
+            return roll_back(&plan.context(UNCHANGED)?, keyspace);
+        };
+        // The parser cannot check this, because the same URL may be in a node's environment.
+        ensure!(
+            !current_command().has("--url"),
+            "--from and --url both name a backup: give one of them"
+        );
+        // The ID of the keyspace tells whether the newest backup is the right one, unless any store is accepted.
+        let pick = if args.other_store {
+            BackupDirectory::newest_of_only_store
+        } else {
+            BackupDirectory::newest
+        };
+        let done = with_backup(from, &args.source.bucket, pick, |file, exact| {
+            let plan = RollbackPlan::from_file(args, keyspace, file, &exact).context(UNCHANGED)?;
+            roll_back(&plan, keyspace)
+        });
+        done.context(UNCHANGED)?
+    }
+
+    pub(super) fn summary(&self) -> &BackupSummary {
+        self.steps.file_summary()
+    }
+
+    /// Names the state in a sentence.
+    pub(super) fn describe(&self) -> String {
+        let dated = self.time.map(|time| format!(" of {time}")).unwrap_or_default();
+        let store = if self.is_own { "" } else { " of another store" };
+        format!("revision {}{dated}{store}", self.summary().revision)
+    }
+
+    /// Rebuilds the state in `file`.
+    fn from_archive(args: &RollbackArgs, keyspace: &LiveKeyspace<'_>, file: &Path) -> Result<RollbackPlan> {
+        let (name, command) = (&args.name, current_command());
         let cluster = LiveCluster::fetch(&args.admin.nodes);
         let reader = args.source.open(&cluster, Some(name))?;
         let reader = args.point.add_previous(reader, &args.source, &cluster)?;
@@ -61,13 +106,11 @@ impl RollbackPlan {
                 choices(&reader, &histories)?
             ),
         };
-        let dir = work_directory(args.work_dir.as_deref())?;
-        let file = dir.path().join("rollback.snap");
-        let restored = rebuild_allowing_idle(&cluster, &reader, history, args.point.target(), &file)?;
+
+        let restored = rebuild_allowing_idle(&cluster, &reader, history, args.point.target(), file)?;
         origin::check(&args.source, &cluster, &reader, history, restored.summary.revision)?;
-        let largest = keyspace.read_limits()?.max_request_bytes;
-        // With a bump, the steps have only the newest version of each key.
-        let steps = RestoreSteps::check(&file, 1, largest)?;
+        let (steps, source) = read_steps(keyspace, file)?;
+
         let tombstone = fetch_tombstone(&args.admin.nodes, name)?;
         let is_lost = |other: &History| {
             let id = other.id();
@@ -77,72 +120,71 @@ impl RollbackPlan {
         };
         let floor = served_by_lost(&reader, &cluster, is_lost)?.max(tombstone.revision);
         Ok(RollbackPlan {
-            source: steps.source ^ largest as u64,
-            floor: floor.max(restored.summary.revision),
-            url: reader.bucket().url().clone(),
-            command: command.pinned(history.id(), args.point.target(), &restored),
-            restored,
             steps,
-            _dir: dir,
+            is_own: is_live(history),
+            time: args.point.at.map(|_| restored.time),
+            source,
+            floor: floor.max(restored.summary.revision),
+            url: Some(reader.bucket().url().clone()),
+            command: command.pinned(history.id(), args.point.target(), &restored),
         })
     }
 
-    /// Rebuilds the current state from the keyspace's archive at `url`, which must reach `revision`. The nodes only know
-    /// what they have uploaded, and not whether it is still intact.
-    pub(super) fn check_undo(
-        &self,
+    /// Checks `file`, which is a local plaintext of the backup at the path or URL `exact`.
+    fn from_file(
         args: &RollbackArgs,
-        keyspace: &LiveKeyspace<'_>,
-        url: &str,
-        revision: i64,
-    ) -> Result<()> {
-        let live = LiveCluster::fetch(&args.admin.nodes);
-        let reader = if is_same_archive(url, &self.url) {
-            args.source.open(&live, Some(&args.name))?
-        } else {
-            args.source.open_own(&live, url)?
-        };
-        reader.bucket().wait_for_first_response();
-        let history = reader
-            .histories()?
-            .into_iter()
-            .find(match_live_history(args, keyspace)?);
-        let history = history.with_context(|| format!("{url} has no archive of {}", args.name))?;
-        let dir = work_directory(args.work_dir.as_deref())?;
-        let reached = rebuild(&reader, &history, Target::Latest, &dir.path().join("current.snap"))?
-            .summary
-            .revision;
-        if reached < revision {
-            bail!("{url} ends with revision {reached}, although revision {revision} was uploaded");
-        }
-        Ok(())
-    }
+        keyspace: &mut LiveKeyspace<'_>,
+        file: &Path,
+        exact: &Path,
+    ) -> Result<RollbackPlan> {
+        let (name, (steps, source)) = (&args.name, read_steps(keyspace, file)?);
+        let (log, revision) = (steps.file_summary().cluster_id, steps.file_summary().revision);
 
-    /// Checks that every replica has space and quota for the versions that the switch may add, and unless `is_staged`,
-    /// for the staged state too. The switch cannot be stopped, and the staged state is freed only later.
-    pub(super) fn check_capacity(&self, keyspace: &LiveKeyspace<'_>, is_staged: bool) -> Result<()> {
-        let (stored, journal) = if is_staged {
-            (self.steps.stored_bytes, 0)
-        } else {
-            (2 * self.steps.stored_bytes, self.steps.raw_bytes.min(MAX_JOURNAL_BYTES))
-        };
-        let status = keyspace.read_status()?;
-        let total = status.store_bytes + stored;
-        // Above the limit, the next write of a client would raise the alarm in the middle of the rollback.
-        if let Some(limit) = status.size_limit.filter(|limit| *limit < total) {
-            let (total, limit) = (ByteSize(total), ByteSize(limit));
-            bail!(
-                "the store would have {total}, and its size limit is {limit}: raise it with \
-                 synod keyspace limit {} --size-limit SIZE",
-                keyspace.name()
-            );
+        let current = keyspace.read_rollback()?;
+        // The log of `default` may have the same ID in another cluster, and any log in a copy of the disks.
+        let is_own = log == keyspace.read_status()?.cluster_id
+            && (name != DEFAULT || current.history_id == Some(steps.omitted.history_id))
+            && revision <= current.revision;
+        ensure!(
+            is_own || args.other_store,
+            "{} lacks the ID of the running keyspace {name}, or is ahead of it, so it may be a backup of another \
+             store. Give another file, or accept this one with --other-store",
+            exact.display()
+        );
+
+        let mut floor = revision;
+        if !is_own {
+            // As after a restore, the clients of that store may have seen later revisions than the file has.
+            let bump = choose_bump(revision, Some(revision), Timestamp::now())?;
+            let tombstone = fetch_tombstone(&args.admin.nodes, name)?;
+            floor = served_revision(&tombstone, log, revision).max(revision.saturating_add_unsigned(bump));
         }
-        Ok(keyspace.read_limits()?.capacity.check(journal + stored, total)?)
+        Ok(RollbackPlan {
+            steps,
+            is_own,
+            time: None,
+            source,
+            floor,
+            url: None,
+            command: current_command().with("--from", exact.display()),
+        })
     }
 }
 
+/// Verifies a file, and returns its steps and the number that identifies them.
+fn read_steps(keyspace: &LiveKeyspace<'_>, file: &Path) -> Result<(RestoreSteps, u64)> {
+    let largest = keyspace.read_limits()?.max_request_bytes;
+    // With a bump, the steps have only the newest version of each key.
+    let steps = RestoreSteps::check(file, 1, largest)?;
+    let source = steps.source ^ largest as u64;
+    Ok((steps, source))
+}
+
 /// Returns a function that recognizes the history of the running keyspace.
-fn match_live_history(args: &RollbackArgs, keyspace: &LiveKeyspace<'_>) -> Result<impl Fn(&History) -> bool + use<>> {
+pub(super) fn match_live_history(
+    args: &RollbackArgs,
+    keyspace: &LiveKeyspace<'_>,
+) -> Result<impl Fn(&History) -> bool + use<>> {
     let status = keyspace.read_status()?;
     // The ID of `default` is the same in all clusters with one name, and that of any keyspace in a copy of the disks.
     let cluster = match status.backup.and_then(|backup| backup.history) {
