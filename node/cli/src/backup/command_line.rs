@@ -116,7 +116,13 @@ fn option_name(word: &str) -> &str {
 impl fmt::Display for PrintedCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "synod backup {subcommand}", subcommand = self.subcommand)?;
-        self.arguments.iter().try_for_each(|word| write!(f, " {}", quote(word)))
+        for word in &self.arguments {
+            match word.split_once('=').filter(|_| word.starts_with("--")) {
+                Some((option, value)) => write!(f, " {}={}", quote(option), quote(value))?,
+                None => write!(f, " {}", quote(word))?,
+            }
+        }
+        Ok(())
     }
 }
 
