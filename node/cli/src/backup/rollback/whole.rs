@@ -98,7 +98,7 @@ fn switch(
         // This comes last, so that a file has as many of the replaced writes as possible.
         undo.secure(keyspace, revision)?;
     }
-    print_step("switching", "switching to it");
+    print_step("switching", "switching to the earlier state");
     keyspace.send(id, RollbackStep::Commit { pages })
 }
 

@@ -77,6 +77,12 @@ async fn an_archived_keyspace_returns_to_a_file_and_keeps_the_replaced_state_in_
     assert_eq!(etcdctl(port, "get key"), "key\ngood");
     node.run_printed(&done, "To return to it").await;
     assert_eq!(etcdctl(port, "get key"), "key\nvaluable");
+
+    node.run("keyspace create orders --home region-1 --backup none").await;
+    node.run("snapshot save empty.snap --keyspace orders").await;
+    etcdctl(node.orders, "put key valuable");
+    let done = node.run("backup rollback orders --from empty.snap --yes").await;
+    assert!(done.contains("revision 2 of orders is saved as"), "{done}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,10 +1,12 @@
 //! Rollbacks of the keys with a prefix.
 
+use prost::Message;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{RequestOp, TxnRequest, WatchCreateRequest, WatchRequest};
+use proto::mvccpb::Event;
 use tokio_stream::StreamExt;
 
 use super::super::{Node, etcdctl};
@@ -64,7 +66,8 @@ async fn a_prefix_returns_by_puts_that_watchers_see_and_other_writes_stay() {
     assert_eq!(content(node.orders), restored);
     let seen = tokio::time::timeout(TIMEOUT, responses.message()).await;
     let events = seen.expect("in time").expect("a response").expect("events").events;
-    let keys = Vec::from_iter(events.into_iter().map(|event| event.kv.expect("a key").key));
+    let events = events.into_iter().map(|event| Event::decode(event).expect("an event"));
+    let keys = Vec::from_iter(events.map(|event| event.kv.expect("a key").key));
     assert_eq!(keys, [&b"order/1"[..], b"order/2"]);
     assert_eq!(
         etcdctl(node.orders, "get other --rev 5"),
