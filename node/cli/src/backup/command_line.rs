@@ -61,6 +61,12 @@ impl PrintedCommand {
         command
     }
 
+    /// Appends an option that is a single word.
+    pub(super) fn with_flag(mut self, flag: &str) -> PrintedCommand {
+        self.arguments.push(flag.to_owned());
+        self
+    }
+
     /// Inserts words before all other arguments.
     pub(super) fn starting_with(mut self, words: &[&str]) -> PrintedCommand {
         self.arguments.splice(..0, words.iter().map(ToString::to_string));
@@ -110,7 +116,13 @@ fn option_name(word: &str) -> &str {
 impl fmt::Display for PrintedCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "synod backup {subcommand}", subcommand = self.subcommand)?;
-        self.arguments.iter().try_for_each(|word| write!(f, " {}", quote(word)))
+        for word in &self.arguments {
+            match word.split_once('=').filter(|_| word.starts_with("--")) {
+                Some((option, value)) => write!(f, " {}={}", quote(option), quote(value))?,
+                None => write!(f, " {}", quote(word))?,
+            }
+        }
+        Ok(())
     }
 }
 
