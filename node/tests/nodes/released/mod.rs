@@ -13,6 +13,7 @@
 //! | `63a90444-recovered.tar.xz` | build 63a90444: 2+2 nodes, recovered without n3 (fenced) and n4 | `recovery.json` |
 //! | `137e5712.tar.xz` | build 137e5712: like `63a90444.tar.xz` | up to state 10, commands 9 |
 //! | `eb716fb0.tar.xz` | build eb716fb0: likewise | the same |
+//! | `6ac03a3f.tar.xz` | build 6ac03a3f: likewise | the same |
 //! | `empty-0.4.0.snap` | build 04ea1173: a backup of slot 0 | backups 1 |
 //! | `orders-0.8.0.snap` | release 0.8.0: a backup with the keys `order/1` and `order/2` | backups 1 |
 //!
@@ -136,6 +137,7 @@ async fn leases_and_users_of_a_release_are_there() {
     assert_leases_and_users("63a90444", [0x7164_eaf5_5e32_d960, 0x76a9_adb2_decc_84f0]).await;
     assert_leases_and_users("137e5712", [0x2758_8d71_0cbe_a617, 0x7fca_d068_0ede_1ba1]).await;
     assert_leases_and_users("eb716fb0", [0x4f0f_d8fc_38ef_c48e, 0x7f81_879d_2c5c_d5b2]).await;
+    assert_leases_and_users("6ac03a3f", [0x0a11_9312_85c4_f31f, 0x233d_712e_97ed_d215]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -168,7 +170,7 @@ async fn keyspaces_of_a_release_keep_their_large_values_rate_limit_and_read_mode
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn keyspaces_of_a_release_keep_their_goal_and_placement() {
-    for release in ["b010ee19", "04ea1173", "63a90444", "137e5712", "eb716fb0"] {
+    for release in ["b010ee19", "04ea1173", "63a90444", "137e5712", "eb716fb0", "6ac03a3f"] {
         let listed = assert_keyspaces(release, ["orders", "flags", "restored", "goal", "placed"]).await;
         assert!(listed["orders"].write_limit.is_some());
         assert!(listed["flags"].read_everywhere);
@@ -187,6 +189,26 @@ async fn the_continuous_backup_of_a_release_is_verified_and_restored() {
     assert_archive_restores("63a90444").await;
     assert_archive_restores("137e5712").await;
     assert_archive_restores("eb716fb0").await;
+    assert_archive_restores("6ac03a3f").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn the_archive_of_a_release_replaces_its_cluster() {
+    let mut cluster = Cluster::prepare_in_regions(&["r1", "r2", "r3"], "majority");
+    unpack("6ac03a3f", cluster.directory.path());
+    let released = cluster.directory.path().join("6ac03a3f");
+    let url = format!("file://{}", released.join("archive").display());
+    crate::restored_cluster::bootstrap_from(&mut cluster, url.as_ref(), &[]).await;
+
+    let (_, expected) = read_recorded_response(&released.join("all.json"));
+    assert_eq!(hash_long_values(keys(&cluster.members[0], 0).await), expected);
+    let list = run_ok(&cluster, &["keyspace", "list"]).await;
+    assert!(
+        ["orders", "flags", "restored", "goal"]
+            .iter()
+            .all(|name| list.contains(name)),
+        "{list}"
+    );
 }
 
 async fn assert_archive_restores(release: &str) {
