@@ -107,6 +107,14 @@ paxos::mutants! {
     SilenceMeansEmpty = "silence-means-empty", "A15";
     /// An empty disk that nobody has prepared starts under its initial identity.
     UnpreparedDiskStarts = "unprepared-disk-starts", "A15";
+    /// A member proposes its own identity for a new cluster, although another one may be chosen.
+    AcceptedIdentityIgnored = "accepted-identity-ignored", "A16";
+    /// A node serves the calls of another cluster with the same name and CA.
+    ForeignCallServed = "foreign-call-served", "A17";
+    /// A restored cluster accepts the certificates of machines that are not its members, from before the restore.
+    OldMachineAdmitted = "old-machine-admitted", "B16";
+    /// A replica serves clients although a majority has another checksum, as long as that does not justify a repair.
+    MinorityServes = "minority-serves", "C19";
     /// A maintenance permit names no keyspace that it stops, except `default`.
     StoppedKeyspaceUnnamed = "stopped-keyspace-unnamed", "V8";
     /// The verdict covers only `default`.

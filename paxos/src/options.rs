@@ -50,6 +50,8 @@ pub struct Options {
     pub hand_back: Option<Duration>,
     /// The maximum number of bytes of commands in one slot.
     pub max_batch_bytes: usize,
+    /// A command that exceeds `max_batch_bytes` gets a slot of its own if it has at most this many bytes.
+    pub max_single_command_bytes: usize,
     /// The maximum number of bytes of commands proposed and not yet chosen.
     pub max_inflight_bytes: usize,
     /// The minimum time between proposals while several slots are in flight, which gives batches time to fill.
@@ -85,6 +87,11 @@ pub struct Options {
 }
 
 impl Options {
+    /// Returns the size of the largest command that is accepted.
+    pub(crate) fn largest_command(&self) -> usize {
+        self.max_batch_bytes.max(self.max_single_command_bytes)
+    }
+
     /// Creates options for tests: no lease, no automatic leadership transfer, and limits that a few commands do not
     /// reach. Applied slots are trimmed immediately. A production node should set every option explicitly.
     #[must_use]
@@ -104,6 +111,7 @@ impl Options {
             lending: ReadLeaseOptions::default(),
             hand_back: None,
             max_batch_bytes: 1 << 20,
+            max_single_command_bytes: 0,
             max_inflight_bytes: 64 << 20,
             batch_interval: Duration::ZERO,
             eager_slots: 1000,

@@ -233,7 +233,7 @@ impl Replica {
         } else if self.reconfiguration.is_removed() || self.reconfiguration.is_leaving(&self.cx) {
             // X8: a departing node may already have reported that it has drained.
             Some(RejectionReason::NoLeader)
-        } else if command.encoded_len() > self.cx.options.max_batch_bytes {
+        } else if command.encoded_len() > self.cx.options.largest_command() {
             Some(RejectionReason::TooLarge)
         } else if self.role.is_leader_without_quorum() {
             Some(RejectionReason::NoQuorum)

@@ -35,6 +35,7 @@
 
 #[cfg(feature = "rocks")]
 mod background;
+mod cluster_identity;
 #[cfg(feature = "rocks")]
 mod cursor;
 mod encoding;
@@ -64,6 +65,7 @@ pub mod tables;
 #[cfg(feature = "rocks")]
 mod values;
 
+pub use cluster_identity::{ClusterIdentity, ClusterRestore};
 #[cfg(feature = "rocks")]
 pub use inspect::{DiskHealth, ExtraEntry, InspectError, Inspection, InspectionProgress};
 #[cfg(feature = "rocks")]

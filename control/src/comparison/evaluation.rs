@@ -184,7 +184,9 @@ impl Comparator {
 
     fn record_mismatches(&mut self, tally: &Tally) {
         // During an upgrade, the majority only shows which release is more common.
-        self.record.state.is_outvoted |= tally.is_lost() && !self.do_releases_differ();
+        let is_one_release = !self.do_releases_differ();
+        self.record.state.is_outvoted |= tally.is_lost() && is_one_release;
+        self.record.state.is_in_minority |= tally.is_in_minority() && is_one_release;
 
         for peer in tally.peers.keys().filter(|peer| !tally.matches(**peer)) {
             let found = Mismatch::new(self.reports[peer].state, tally.own.slot);
@@ -212,6 +214,7 @@ impl Comparator {
         }
 
         own.is_outvoted &= !own.mismatches.is_empty();
+        own.is_in_minority &= !own.mismatches.is_empty();
         if own.mismatches.len() < before {
             self.distrust_backups();
         }

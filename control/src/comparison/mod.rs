@@ -89,6 +89,9 @@ struct StateRecord {
     /// See [`StateReport::is_independent`].
     is_independent: bool,
     is_outvoted: bool,
+    /// C19: whether a majority has another checksum, even if that does not justify a repair.
+    #[serde(default)]
+    is_in_minority: bool,
     mismatches: BTreeMap<NodeId, Mismatch>,
 }
 

@@ -43,6 +43,8 @@ impl Standing {
 pub struct ComparisonStatus {
     /// How this replica's state relates to the others.
     pub standing: Standing,
+    /// Whether the standing is disputed although a majority has another checksum. The replica then serves no clients.
+    pub in_minority: bool,
     /// The peers whose states differ from this replica's.
     pub differing: Vec<NodeId>,
     /// Those of them against which an administrator has decided.
@@ -107,8 +109,12 @@ impl Comparator {
             .mismatches
             .iter()
             .filter(|(_, mismatch)| mismatch.is_trusted());
+        let standing = self.standing();
         ComparisonStatus {
-            standing: self.standing(),
+            standing,
+            in_minority: standing == Standing::Disputed
+                && record.state.is_in_minority
+                && !mutated(ControlMutant::MinorityServes),
             differing: record.state.mismatches.keys().copied().collect(),
             overruled: overruled.map(|(peer, _)| *peer).collect(),
             repairing: select(&|peer| {

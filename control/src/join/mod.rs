@@ -13,12 +13,14 @@
 //! | the admitted node, for each configuration | [`judge_votes`] | erases the due promotion once it has had a vote |
 //! | a node with a join document instead | [`judge_document`] | creates its data directory |
 //! | an initial member with an empty disk | [`judge_empty_disk`] | waits, bootstraps, or asks to join |
+//! | the initial members of a new cluster | [`IdentityProposer::next`] | create their stores with one identity |
 //! | a command that removes members | [`find_removed_quorum`] | warns that they could bootstrap again |
 
 mod bootstrap;
 mod document;
 mod empty_disk;
 mod history;
+mod identity;
 mod promotion;
 #[cfg(test)]
 mod tests;
@@ -30,6 +32,10 @@ pub use bootstrap::find_removed_quorum;
 pub use document::{DocumentVerdict, StartReport, judge_document};
 pub use empty_disk::{EmptyDiskStep, PeerDisk, judge_empty_disk};
 pub use history::MemberHistory;
+pub use identity::{
+    ClusterIdentity, ClusterRestore, IdentityBallot, IdentityProposer, IdentityRequest, IdentityVote,
+    is_call_of_own_cluster,
+};
 pub use promotion::{PromotionError, PromotionPlan, UnsafePromotionError, is_promoted, promote, target_role};
 pub use vote_history::{VoteHistory, VoteReport, VoteVerdict, judge_votes};
 

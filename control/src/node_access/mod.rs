@@ -7,6 +7,7 @@ mod calls;
 mod node_key;
 mod removal;
 mod replacement;
+mod restore;
 mod revocation;
 #[cfg(test)]
 mod tests;
@@ -19,5 +20,6 @@ pub use replacement::{
     FileTokenError, Replacement, ReplacementError, TokenHash, count_replacements, find_file_token, find_successor,
     find_unconfirmed, is_replacement, name_replacement,
 };
+pub use restore::{implied_record, with_implied_records};
 pub use revocation::{ALL_CERTIFICATES, PeerResponses, Revocation, RevocationError, check_revocation};
 pub use tokens::{TokenDecision, TokenReport, decide_token};

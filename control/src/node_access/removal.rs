@@ -12,7 +12,7 @@ use storage::machine::{AccessCommand, AccessRecords, NodeRevocation};
 use crate::mutant::{ControlMutant, mutated};
 
 /// How many seconds before its issue a certificate of `synod certs` becomes valid.
-const BACKDATING_SECONDS: i64 = 3600;
+pub(super) const BACKDATING_SECONDS: i64 = 3600;
 
 /// The number of removals that are remembered. The rest of the records' capacity is left for revocations.
 const MAX_REMOVALS: usize = AccessRecords::MAX_REVOKED_NODES / 2;
@@ -21,7 +21,10 @@ const MAX_REMOVALS: usize = AccessRecords::MAX_REVOKED_NODES / 2;
 #[derive(Copy, Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RejoinError {
     /// The node was removed.
-    #[error("node {0} was removed from the cluster. To let it join again: synod member allow {0}")]
+    #[error(
+        "node {0} was removed from the cluster, or left out of its restore. To let it join again: \
+         synod member allow {0}"
+    )]
     Removed(NodeId),
     /// Certificates of the node are also revoked, and must stay so.
     #[error(

@@ -58,6 +58,9 @@ pub struct ImportInfo {
     pub revision: i64,
     /// The number of leases, if a restore is complete.
     pub leases: Option<u64>,
+    /// The node's clock, from which the revision of a restored store follows.
+    #[serde(default)]
+    pub unix_millis: Option<i64>,
 }
 
 /// The progress of the import after a step, or the reason why a migration step had no effect.

@@ -21,6 +21,13 @@ pub enum RevocationRequest {
         #[serde(default)]
         force: bool,
     },
+    /// Revokes the certificates of a member from before the one that it uses now.
+    RevokeOlder {
+        /// The member.
+        node: NodeId,
+        /// Refuses if the certificate in use is from before this time.
+        issued_since: Option<i64>,
+    },
     /// Accepts certificates again. It revokes none.
     Allow {
         /// The node.

@@ -169,7 +169,7 @@ pub enum BackupFileError {
     },
     /// A key, user or role is too large to be written through the log.
     #[error("{}: {item} is too large: it takes {size} bytes, and limits.max_request_bytes of this cluster is {limit}. Raise that limit on \
-         every node, or restore into a new cluster (--settings), which accepts any size", path.display())]
+         every node, or see docs/reference/behaviour/restore.md#large-values", path.display())]
     ItemTooLarge {
         /// The file.
         path: PathBuf,

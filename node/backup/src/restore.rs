@@ -1,11 +1,10 @@
-//! Restores a file to the data directory of a member of a new cluster.
+//! Restores a file to the data directory of the only member of a new cluster.
 
 use std::path::Path;
 
 use base::space::{CompressedSizeEstimator, DiskReserve};
 use paxos::{ClusterId, Slot};
-use quorum::Epoch;
-use settings::{Settings, restored};
+use settings::Settings;
 use storage::journal::Identity;
 use storage::machine::{BootstrapOptions, StateRow};
 use storage::snapshot::{RocksSink, RocksSinkOptions, SnapshotStager, SnapshotVerifier};
@@ -25,10 +24,6 @@ const MAX_RESTORED_REVISION: i64 = i64::MAX / 2;
 /// becomes the applied state, nothing is promised, and the journal begins after that state. If `bump` is above 0, the
 /// revision is raised by it and the store is compacted below the new revision.
 ///
-/// All nodes of the new cluster must be restored with the same file and `bump`. The cluster's first epoch is derived
-/// from those two, and `identity` builds the node's identity from that epoch. Nodes that were restored differently
-/// therefore reject each other.
-///
 /// `decide` sees the verified file, and whether it requires a login, before anything is written. It returns the `bump`,
 /// or rejects the restore.
 ///
@@ -40,7 +35,7 @@ pub fn restore<E: From<BackupFileError>>(
     file: &Path,
     settings: &Settings,
     decide: impl FnOnce(&BackupSummary, &OmittedSettings, bool) -> Result<u64, E>,
-    identity: impl Fn(Epoch) -> Identity,
+    identity: &Identity,
 ) -> Result<BackupSummary, E> {
     let dir = &settings.data_dir;
     let store_error = |cause| BackupFileError::CreateStore {
@@ -68,11 +63,6 @@ pub fn restore<E: From<BackupFileError>>(
         return Err(BackupFileError::SameClusterName(facts.cluster).into());
     }
     let bump = check_bump(facts.revision, decide(&facts, &omitted, requires_login)?)?;
-    // Builds up to 0.4.0 compact a raised state at another revision, so their nodes must get a different epoch.
-    let variant = if bump > 0 { " watchable" } else { "" };
-    let began = format!("{} {bump}{variant}", facts.checksum);
-    let epoch = restored::epoch(crc32c::crc32c(began.as_bytes()));
-    let identity = identity(epoch);
     let (stored, quota) = (size.compressed(), settings.quota_bytes);
     if (1..stored).contains(&quota) {
         return Err(BackupFileError::QuotaTooSmall { stored, quota }.into());
@@ -80,14 +70,13 @@ pub fn restore<E: From<BackupFileError>>(
     reserve.check(stored).map_err(BackupFileError::RestoreDiskFull)?;
     // The state is staged inside the data directory, because that directory may be a mount point. A node refuses to
     // start on the files of an interrupted restore, and the next restore replaces them.
-    let made = Store::create_with(dir, &identity, |making| {
-        let staged = stage(&saved, making, &identity, &facts, bump, &reserve).and_then(|()| {
-            let path = making.join(restored::FILE_NAME);
-            std::fs::write(&path, restored::to_text(epoch)).map_err(BackupFileError::io(&path))
-        });
-        staged.map_err(|error| error.to_string())
+    let made = Store::create_with(dir, identity, |making| {
+        stage(&saved, making, identity, &facts, bump, &reserve).map_err(|error| error.to_string())
     });
     made.map_err(store_error)?;
+    settings
+        .save_initial_configuration()
+        .map_err(BackupFileError::io(dir))?;
     let revision = facts.revision + bump;
     Ok(BackupSummary {
         revision,

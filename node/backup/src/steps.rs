@@ -1,11 +1,10 @@
 //! Splits a backup into a series of `CopyStep`s. Proposing them to the log of a keyspace restores the backup in a
 //! running cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use base::space::CompressedSizeEstimator;
-use quorum::NodeId;
 use ring::digest::{SHA256, digest};
 use storage::machine::auth::{ROOT, Role, User};
 use storage::machine::{
@@ -55,8 +54,10 @@ pub struct RestoreSteps {
 /// The settings in a backup that belong to the saved cluster.
 #[derive(Default)]
 pub struct OmittedSettings {
-    /// The nodes whose certificates were revoked.
-    pub revoked_nodes: Vec<NodeId>,
+    /// In a backup of `default`, the admin tokens, and the nodes that were removed or revoked.
+    pub access: AccessRecords,
+    /// In a backup of `default`, the other keyspaces that were not deleted, each with the ID of its log.
+    pub keyspaces: BTreeMap<String, u64>,
     /// The regions and the backup choice, if the keyspace was placed.
     pub placement: Option<PlacementRule>,
     /// The maximum number of writes per second.
@@ -73,11 +74,12 @@ impl OmittedSettings {
     pub(super) fn add_row(&mut self, key: &[u8], value: &[u8]) -> Result<(), TablesError> {
         self.policy = KeyspacePolicy::from_row(key, value)?.unwrap_or(self.policy);
         if let Some(records) = AccessRecords::from_row(key, value) {
-            let revoked = (records.revoked_nodes.iter()).filter(|(_, record)| record.covers_certificates());
-            self.revoked_nodes.extend(revoked.map(|(node, _)| *node));
+            self.access = records;
         }
         if let Some((keyspaces, placement)) = Keyspaces::from_row(key, value) {
             self.placement = placement.map(|placed| placed.rule.clone());
+            let served = keyspaces.catalogue.values().filter(|row| row.deleted.is_none());
+            self.keyspaces = served.map(|row| (row.name.clone(), row.id)).collect();
             self.history_id = keyspaces.followed;
             self.write_limit = keyspaces.write_limit.map(u32::from);
             self.local_reads = keyspaces.reads.write_within().is_some();

@@ -197,7 +197,7 @@ fn remark(response: &Value) -> Option<String> {
 }
 
 /// The nodes to send a change to, and the admin credentials.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct AdminTarget {
     #[command(flatten)]
     pub(crate) credentials: AdminCredentials,

@@ -113,7 +113,7 @@ enum Command {
     Dev(dev::Arguments),
     Init(Box<init::Arguments>),
     Start(start::Arguments),
-    Bootstrap(create_cluster::Arguments),
+    Bootstrap(Box<create_cluster::Arguments>),
     Settings(settings_check::Arguments),
     Preflight(preflight::Arguments),
     Status(status::Arguments),

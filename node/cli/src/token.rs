@@ -152,6 +152,7 @@ fn replace(cluster: &ClusterArgs) -> Result<()> {
     let file = cluster.credentials.token_file.as_deref();
     let file = file.context("name the file with the admin token: --token-file FILE")?;
     let mut replacement = TokenReplacement::begin(file)?;
+    let [old, new] = replacement.hashes();
     let status = send_replacement(cluster, &replacement).with_context(|| {
         let pending = replacement.pending_file.display();
         format!("the token may not be replaced. Keep {pending}, and repeat the command")
@@ -169,11 +170,16 @@ fn replace(cluster: &ClusterArgs) -> Result<()> {
     let commands = commands.unwrap_or_default();
     replacement.finish()?;
 
-    let mut text = format!(
-        "{} has the new token, and every member rejects the old one.\nA cluster that is restored from a backup knows \
-         only the nodes' token files. ",
-        file.display()
-    );
+    let shown = file.display();
+    let mut text = if old == new {
+        format!(
+            "An earlier replacement is now complete, and every member rejects the old one. The token in {shown} HAS \
+             NOT CHANGED since then. To replace that token too, repeat the command."
+        )
+    } else {
+        format!("{shown} has the new token, and every member rejects the old one.")
+    };
+    text += "\nA cluster that is restored from a backup knows only the nodes' token files. ";
     if !commands.is_empty() {
         text += "Jobs and the operator also need the new token.\n";
         text += &describe_upgrade(&commands);
@@ -189,7 +195,10 @@ fn replace(cluster: &ClusterArgs) -> Result<()> {
     let node_files = Vec::from_iter(node_files.iter().map(|file| file.to_string_lossy()));
     print_result(
         text,
-        json!({ "token_file": file.to_string_lossy(), "node_files": node_files, "upgrade_commands": commands }),
+        json!({
+            "token_file": file.to_string_lossy(), "changed": old != new, "node_files": node_files,
+            "upgrade_commands": commands,
+        }),
     );
     Ok(())
 }

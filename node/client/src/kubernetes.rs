@@ -72,6 +72,23 @@ impl KubernetesApi {
             "PATCH" => "application/merge-patch+json",
             _ => "application/json",
         };
+        self.send_as(method, path, content_type, body).await
+    }
+
+    /// Creates or updates an object by server-side apply. Unlike a `POST`, that can be allowed for a single name.
+    pub async fn apply(&self, path: &str, object: &Value) -> Result<Value, KubernetesError> {
+        let path = format!("{path}?fieldManager=synod&force=true");
+        self.send_as("PATCH", &path, "application/apply-patch+yaml", Some(object))
+            .await
+    }
+
+    async fn send_as(
+        &self,
+        method: &str,
+        path: &str,
+        content_type: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, KubernetesError> {
         let request = Request::builder()
             .method(method)
             .uri(path)

@@ -21,6 +21,7 @@
 //! * `staged_file`: replaces files atomically
 
 mod addition;
+mod bootstrap_record;
 mod bundle;
 pub mod certs;
 mod client_certificates;
@@ -45,6 +46,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 pub use addition::{AddedNode, NewNode};
+pub use bootstrap_record::BootstrapRecordFile;
 pub use client_certificates::ROOT_CLIENT;
 pub use directory::{ClusterDirectory, find_previous_certificates};
 pub use existing_node::AdminAccess;

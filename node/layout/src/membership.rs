@@ -17,7 +17,7 @@ use crate::staged_file::StagedFile;
 use crate::{ClusterDirectory, LayoutError};
 
 /// The name of the file beside the CA.
-const FILE_NAME: &str = "members.toml";
+pub(crate) const FILE_NAME: &str = "members.toml";
 
 const HEADER: &str = "# The members when `synod init` or `synod certs renew` last reached the cluster. Do not edit.\n";
 

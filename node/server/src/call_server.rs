@@ -16,7 +16,7 @@ use crate::admin::leadership;
 use crate::admin::token_check::{self, TokenCheckError};
 use crate::advertise::peer_address::test_caller_address;
 use crate::call_access;
-use crate::calls::{CallRequest, CallResponse};
+use crate::calls::{CallRequest, CallResponse, IdentityReply};
 use crate::cluster_logs::ClusterLogs;
 use crate::comparison::collect_reports;
 use crate::directory::AdminState;
@@ -84,6 +84,13 @@ impl CallServer {
             Ok(request) => request,
             Err(error) => return CallResponse::Later(format!("that node cannot decode the request: {error}")),
         };
+        let Some(request) = request.for_cluster(logs.caller.identity) else {
+            logs.namesakes.record(
+                node,
+                &peer.address.map(|address| address.to_string()).unwrap_or_default(),
+            );
+            return CallResponse::OtherCluster;
+        };
         let Some(request) = request.for_generation(logs.caller.generation()) else {
             return CallResponse::Later("a recovery has excluded one of the two nodes".to_owned());
         };
@@ -99,7 +106,10 @@ impl CallServer {
         }
         match request {
             CallRequest::HasRun => has_run(&logs.default.status(), node),
-            CallRequest::ReportDisk | CallRequest::PrepareDisk => CallResponse::Later("that node has data".to_owned()),
+            CallRequest::ReportDisk | CallRequest::PrepareDisk(_) => {
+                CallResponse::Later("that node has data".to_owned())
+            }
+            CallRequest::Agree(_) => CallResponse::Identity(IdentityReply::Started(logs.caller.identity)),
             CallRequest::Admit(_) if logs.default.status().may_stop.is_some() => CallResponse::Removed,
             CallRequest::Admit(applicant) => match &self.join_handler {
                 Some(join_handler) => join_handler.admit(from, peer, applicant).await,
@@ -162,7 +172,9 @@ impl CallServer {
                 CallResponse::ArchiveRelay(self.serving_check.archivers.serve_relay(node, request).await)
             }
             CallRequest::Recovery(call) => self.recovery.serve(node, call).await,
-            CallRequest::InGeneration(..) => CallResponse::Never("the request has two generations".to_owned()),
+            CallRequest::InGeneration(..) | CallRequest::InCluster(..) => {
+                CallResponse::Never("the request has two generations or cluster IDs".to_owned())
+            }
             CallRequest::Clock => CallResponse::Clock(archive::Timestamp::now().0),
             CallRequest::Token(query) => CallResponse::Token(token_check::report(&self.default, &query)),
         }

@@ -26,6 +26,7 @@ use crate::calls::reports::{TlsReports, ZoneReports};
 use crate::calls::{self, CallClient, CallError, KeyspaceVoters, ask_replicas};
 use crate::directory::KeyspaceDirectory;
 use crate::links::to_reports;
+use crate::namesakes::Namesakes;
 
 /// The timeout for each step that needs a leader.
 pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -55,6 +56,7 @@ pub(crate) struct ClusterLogs {
     /// Calls other nodes about the keyspaces that this node does not serve.
     pub(crate) caller: CallClient,
     pub(crate) announcements: Announcements,
+    pub(crate) namesakes: Namesakes,
     pub(crate) zone_reports: ZoneReports,
     pub(crate) tls_reports: TlsReports,
     pub(crate) slow_writes: SlowWrites,

@@ -29,6 +29,7 @@ pub mod keyspaces;
 mod links;
 mod listeners;
 mod maintenance;
+mod namesakes;
 mod node;
 mod number_file;
 mod options;

@@ -165,6 +165,7 @@ impl ServiceBuilder {
                 self.logs.zone_reports.clone(),
                 self.logs.tls_reports.clone(),
                 self.recovery.foreign.clone(),
+                self.logs.namesakes.clone(),
             ),
         };
         crate::advertise::start(settings, &self.logs, &others);

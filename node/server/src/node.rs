@@ -38,6 +38,7 @@ use crate::group::{BackgroundPools, FrameRouter, Group, MAX_CONCURRENT_GOAL_CHAN
 use crate::keyspaces::{KeyspaceRoster, KeyspaceSupervisor, ServingParts};
 use crate::listeners::{self, BoundPorts, ServiceBuilder};
 use crate::maintenance::MaintenanceManager;
+use crate::namesakes::Namesakes;
 use crate::recovery::monitor::GenerationMonitor;
 use crate::recovery_state::RecoveryState;
 use crate::serving_check::{JoinGate, ServingCheck};
@@ -72,6 +73,8 @@ pub(super) async fn serve(
     let logs = node.cluster_logs(&group);
     let (renewals, loaded) = node.spawn_certificate_tasks(&logs, &ports, certificates, start.bootstrap);
     node.spawn_removal_tasks(&logs);
+    let (default, caller) = (logs.default.clone(), logs.caller.clone());
+    tokio::spawn(logs.namesakes.clone().watch(default, caller, node.mismatches.clone()));
     tokio::spawn(crate::write_timings::run(logs.slow_writes.clone(), logs.caller.clone()));
     let services = node.service_builder(logs, &ports, renewals, loaded);
     node.run(group, roster, services, ports, start.on_ready, stop_signal)
@@ -179,6 +182,7 @@ impl Node {
             directory: KeyspaceDirectory::default(),
             caller: CallClient::new(&self.settings, self.parts.transport.clone()),
             announcements: Announcements::default(),
+            namesakes: Namesakes::default(),
             zone_reports: ZoneReports::default(),
             tls_reports: TlsReports::default(),
             slow_writes: self.parts.slow_writes.clone(),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::listen::PortTls;
-use control::node_access::find_client_limits;
+use control::node_access::{find_client_limits, implied_record, with_implied_records};
 use engine::current_state::StateHandle;
 use tokio::time::sleep;
 use transport::{RevokedNodes, Transport};
@@ -21,16 +21,24 @@ pub(crate) fn read(state: &StateHandle, cluster: &str) -> Option<RevokedNodes> {
     Some(RevokedNodes {
         cluster: cluster.to_owned(),
         issued_before: nodes.map(|(node, record)| (*node, record.issued_before)).collect(),
+        others_issued_before: None,
     })
 }
 
 /// Returns the certificates that the client port rejects, which include those of removed nodes. The other ports accept
 /// those, because a node must learn of its removal, and report when it may be switched off.
 fn read_for_clients(logs: &ClusterLogs, cluster: &str) -> Option<RevokedNodes> {
-    let records = logs.state.access()?;
+    let (identity, status) = (logs.caller.identity, logs.default.status());
+    let members = status.newest_members();
+    let records = with_implied_records(
+        &*logs.state.access()?,
+        identity,
+        members.iter().map(|member| member.node),
+    );
     Some(RevokedNodes {
         cluster: cluster.to_owned(),
-        issued_before: find_client_limits(&records, logs.default.status().newest_members()),
+        issued_before: find_client_limits(&records, members),
+        others_issued_before: implied_record(identity).map(|implied| implied.revoked_at),
     })
 }
 

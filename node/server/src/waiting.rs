@@ -148,8 +148,10 @@ fn bind_admin_port(settings: &Settings) -> Result<Port, FatalError> {
 async fn respond(State(page): State<WaitingPage>, request: Request) -> Response {
     let notice = page.0.borrow().clone();
     let Notice { reason, awaited } = notice.expect("the port opens after the first notice");
-    let is_bootstrap = request.method() == Method::POST && request.uri().path() == admin_api::bootstrap::PATH;
+    let is_bootstrap = request.uri().path() == admin_api::bootstrap::PATH;
     match awaited {
+        // By this response, the command knows that the node reads the body of its request.
+        _ if is_bootstrap && request.method() != Method::POST => StatusCode::METHOD_NOT_ALLOWED.into_response(),
         // These waits end only through an administrator. In the others `/livez` fails, so that Kubernetes restarts the
         // node, which then reads corrected settings.
         Awaited::Bootstrap(_) | Awaited::Readmission if request.uri().path() == "/livez" => "ok\n".into_response(),

@@ -10,6 +10,7 @@ use std::path::Path;
 
 use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Serialize};
+use storage::ClusterIdentity;
 
 use super::FileError;
 use super::join::write_atomically;
@@ -23,11 +24,18 @@ pub const FILE_NAME: &str = "founded.toml";
 #[serde(deny_unknown_fields)]
 struct BootstrapRecord {
     cluster: String,
+    identity: Option<ClusterIdentity>,
     genesis: Proposal,
 }
 
+/// What an initial member has recorded at its first start.
+pub(super) struct Founded {
+    pub(super) genesis: Configuration,
+    pub(super) identity: Option<ClusterIdentity>,
+}
+
 /// Loads the initial configuration from the data directory. Returns `None` before the first start.
-pub(super) fn load(data_dir: &Path) -> Result<Option<Configuration>, FileError> {
+pub(super) fn load(data_dir: &Path) -> Result<Option<Founded>, FileError> {
     let path = data_dir.join(FILE_NAME);
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
@@ -41,9 +49,9 @@ pub(super) fn load(data_dir: &Path) -> Result<Option<Configuration>, FileError> 
                  the first start",
     };
     let founding: BootstrapRecord = toml_error::from_str(&text).map_err(|error| changed(&error))?;
-    Configuration::new(founding.genesis)
-        .map(Some)
-        .map_err(|faults| changed(&faults))
+    let genesis = Configuration::new(founding.genesis).map_err(|faults| changed(&faults))?;
+    let identity = founding.identity;
+    Ok(Some(Founded { genesis, identity }))
 }
 
 /// Returns the error message for an unreadable file in the data directory, including a suggested fix.
@@ -71,12 +79,18 @@ pub(super) fn has_entry(keys: &mut SettingsReader, data_dir: &Path, name: &str) 
 }
 
 /// Writes the initial configuration durably, unless the file exists already.
-pub(super) fn save(data_dir: &Path, cluster: &str, genesis: &Configuration) -> std::io::Result<()> {
+pub(super) fn save(
+    data_dir: &Path,
+    cluster: &str,
+    genesis: &Configuration,
+    identity: Option<ClusterIdentity>,
+) -> std::io::Result<()> {
     if data_dir.join(FILE_NAME).try_exists()? {
         return Ok(());
     }
     let founding = BootstrapRecord {
         cluster: cluster.to_owned(),
+        identity,
         genesis: genesis.proposal().clone(),
     };
     let text = toml::to_string(&founding).expect("a configuration is plain data");

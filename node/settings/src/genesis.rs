@@ -6,6 +6,7 @@ use std::path::Path;
 
 use config::{Map, Value, ValueKind};
 use quorum::{Configuration, ErrorLocation, Member, NodeId, Proposal, Role};
+use storage::ClusterIdentity;
 
 use super::bootstrap::{self, has_same_quorums};
 use super::document::to_toml;
@@ -38,6 +39,8 @@ pub(super) struct InitialConfiguration {
     pub(super) configuration: Configuration,
     /// The configuration in the settings, if it is overridden by the recorded initial configuration.
     pub(super) overridden: Option<Configuration>,
+    /// The identity that is recorded with it.
+    pub(super) identity: Option<ClusterIdentity>,
 }
 
 impl InitialConfiguration {
@@ -45,6 +48,7 @@ impl InitialConfiguration {
         InitialConfiguration {
             configuration,
             overridden: None,
+            identity: None,
         }
     }
 }
@@ -61,6 +65,7 @@ pub(super) fn read(
     let has_run = data_dir.is_some_and(|dir| bootstrap::has_entry(keys, dir, "journal"));
     if let Some(join) = join {
         let mut genesis = InitialConfiguration::new(join.genesis.clone());
+        genesis.identity = join.identity;
         let written = check(&values);
         let literal = check_as(&values, |_| {}).ok();
         let is_first = |written: Configuration| restored::is_first(written, &join.genesis);
@@ -102,10 +107,11 @@ pub(super) fn read(
             begun.ok().map(InitialConfiguration::new)
         }
         (Ok(written), Some(founded)) => {
-            let alike = |written: &Configuration| has_same_quorums(&founded, written);
+            let alike = |written: &Configuration| has_same_quorums(&founded.genesis, written);
             let is_alike = alike(&written) || check_untrimmed(&values).is_ok_and(|literal| alike(&literal));
             Some(InitialConfiguration {
-                configuration: bootstrap::effective(&founded, &written),
+                configuration: bootstrap::effective(&founded.genesis, &written),
+                identity: founded.identity,
                 overridden: (!is_alike).then_some(written),
             })
         }

@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use formats::text;
 use quorum::{Configuration, Epoch, Incarnation, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
+use storage::ClusterIdentity;
 use thiserror::Error;
 
 use super::FileError;
@@ -34,6 +35,8 @@ pub struct JoinDocument {
     pub cluster: String,
     /// The joining node.
     pub node: NodeId,
+    /// The cluster's identity, if it has one.
+    pub identity: Option<ClusterIdentity>,
     /// The first configuration of the log.
     pub genesis: Proposal,
     /// The configuration that made the node a member.
@@ -45,6 +48,7 @@ pub struct JoinDocument {
 pub(super) struct ValidatedJoin {
     pub(super) cluster: String,
     pub(super) node: NodeId,
+    pub(super) identity: Option<ClusterIdentity>,
     pub(super) genesis: Configuration,
     pub(super) introduced: Configuration,
 }
@@ -105,6 +109,7 @@ impl JoinDocument {
         let joining = ValidatedJoin {
             cluster: self.cluster,
             node: self.node,
+            identity: self.identity,
             genesis: checked("first", self.genesis)?,
             introduced: checked("newest", self.introduced)?,
         };
@@ -127,6 +132,7 @@ impl ValidatedJoin {
         JoinDocument {
             cluster: self.cluster.clone(),
             node: self.node,
+            identity: self.identity,
             genesis: self.genesis.proposal().clone(),
             introduced: self.introduced.proposal().clone(),
         }
@@ -232,6 +238,7 @@ mod tests {
         let join = JoinDocument {
             cluster: "c".to_owned(),
             node: NodeId(4),
+            identity: Some(ClusterIdentity::new(u64::MAX, None)),
             genesis: proposal(1, 3),
             introduced: proposal(2, 4),
         };
@@ -254,6 +261,7 @@ mod tests {
         let join = JoinDocument {
             cluster: "c".to_owned(),
             node: NodeId(4),
+            identity: Some(ClusterIdentity::new(u64::MAX, None)),
             genesis: proposal(1, 3),
             introduced,
         };

@@ -145,6 +145,8 @@ pub struct Settings {
     pub http_tls: Option<PortTlsSettings>,
     /// The members and the quorum system of the first slot.
     pub genesis: Configuration,
+    /// The cluster's identity. It is `None` while the disk is empty, and in a cluster from release 0.8.0 or earlier.
+    pub identity: Option<storage::ClusterIdentity>,
     /// The members and quorum system in the settings file, if they differ from those recorded at the first start. They
     /// have no effect, and are kept only for a warning.
     overridden: Option<Configuration>,
@@ -413,6 +415,7 @@ impl Settings {
             client_tls: served.clients,
             http_tls: served.http,
             genesis: genesis.configuration,
+            identity: genesis.identity,
             overridden: genesis.overridden,
             initial_goal: initial_goal?,
             ignored_variables: Vec::new(),
@@ -451,11 +454,12 @@ impl Settings {
     /// settings cannot change it.
     pub fn save_initial_configuration(&self) -> std::io::Result<()> {
         let Some(introduced) = &self.introduced else {
-            return bootstrap::save(&self.data_dir, &self.cluster, &self.genesis);
+            return bootstrap::save(&self.data_dir, &self.cluster, &self.genesis, self.identity);
         };
         let joining = join::ValidatedJoin {
             cluster: self.cluster.clone(),
             node: self.node,
+            identity: self.identity,
             genesis: self.genesis.clone(),
             introduced: introduced.clone(),
         };
@@ -474,16 +478,19 @@ impl Settings {
         if let Some(keyspace) = &self.keyspace {
             return keyspace.log;
         }
-        restored::cluster_id(&self.cluster, self.genesis.epoch())
+        match self.identity {
+            Some(identity) => paxos::ClusterId(identity.id),
+            None => restored::cluster_id(&self.cluster, self.genesis.epoch()),
+        }
     }
 
     /// Replaces the initial configuration with the one recorded in the data directory `dir`, because the settings on
     /// this machine may differ from the recorded one.
     pub fn load_initial_configuration(&mut self, dir: &Path) -> Result<(), FileError> {
-        self.genesis = match (join::load_saved(dir)?, bootstrap::load(dir)?) {
-            (Some(join), _) => join.genesis,
-            (None, Some(founded)) => bootstrap::effective(&founded, &self.genesis),
-            (None, None) => restored::apply_recorded_epoch(dir, self.genesis.clone())?,
+        (self.genesis, self.identity) = match (join::load_saved(dir)?, bootstrap::load(dir)?) {
+            (Some(join), _) => (join.genesis, join.identity),
+            (None, Some(founded)) => (bootstrap::effective(&founded.genesis, &self.genesis), founded.identity),
+            (None, None) => (restored::apply_recorded_epoch(dir, self.genesis.clone())?, None),
         };
         Ok(())
     }

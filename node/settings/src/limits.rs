@@ -50,10 +50,15 @@ pub struct Limits {
 const MAX_BATCH_BYTES: usize = MAX_FRAME - (2 << 20);
 
 impl Limits {
+    /// The size of the largest command that any settings allow.
+    pub const MAX_COMMAND_BYTES: usize = MAX_BATCH_BYTES;
+    /// The size of the largest request that any settings allow.
+    pub const MAX_REQUEST_BYTES: usize = MAX_BATCH_BYTES / 5 * 4;
+
     /// Returns `max_request_bytes`, capped at what a peer frame can carry.
     #[must_use]
     pub fn largest_request(&self) -> usize {
-        self.max_request_bytes.min(MAX_BATCH_BYTES / 5 * 4)
+        self.max_request_bytes.min(Limits::MAX_REQUEST_BYTES)
     }
 
     /// Returns `max_batch_bytes`, capped at what a peer frame can carry.

@@ -1,10 +1,7 @@
-//! Ensures that all nodes of a restored cluster start from the same state.
+//! The cluster ID and the first epoch of a cluster from release 0.8.0 or earlier, which has drawn no identity.
 //!
-//! Each node is restored separately, with its own backup file and flags. If one node started with a different state,
-//! each node would treat its own state as chosen, and no check would detect that. The first epoch of a restored cluster
-//! is therefore computed from the restored state, and the cluster ID from the cluster's name and that epoch. Nodes with
-//! different initial states then reject each other, like nodes of different clusters. A node that joins later learns
-//! the epoch as part of the first configuration.
+//! Its ID follows from its name. If it was restored, its first epoch follows from the restored state, and is part of the
+//! ID too. A node that joins later learns the epoch as part of the first configuration.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -12,7 +9,7 @@ use std::path::Path;
 
 use paxos::ClusterId;
 use quorum::{Configuration, Epoch, Proposal};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::FileError;
 use super::toml_error;
@@ -28,15 +25,9 @@ const MIN_RESTORED_EPOCH: u64 = 1 << 20;
 /// restore before the log has any entry, so clients are rejected from the start.
 pub const RESTORE_EPOCH: Epoch = Epoch(MIN_RESTORED_EPOCH);
 
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct RestoreRecord {
     epoch: Epoch,
-}
-
-/// Returns the first epoch of a cluster that starts from a state with this fingerprint.
-#[must_use]
-pub fn epoch(fingerprint: u32) -> Epoch {
-    Epoch(MIN_RESTORED_EPOCH + u64::from(fingerprint) % MIN_RESTORED_EPOCH)
 }
 
 /// Returns the ID of a cluster with this name and first epoch. The ID is never 0.
@@ -49,15 +40,6 @@ pub fn cluster_id(cluster: &str, first: Epoch) -> ClusterId {
         number = first.0.to_le_bytes().into_iter().fold(number, hash);
     }
     ClusterId(number.max(1))
-}
-
-/// Returns the content of the file that records the first epoch.
-#[must_use]
-pub fn to_text(epoch: Epoch) -> String {
-    let text = toml::to_string(&RestoreRecord { epoch }).expect("a number is plain data");
-    format!(
-        "# Written by `synod snapshot restore`: equal on all nodes that began with the same state. No edit changes that.\n\n{text}"
-    )
 }
 
 /// If the data directory `dir` records a restored cluster's first epoch, returns `written` with that epoch. Otherwise
@@ -108,10 +90,10 @@ mod tests {
 
     #[test]
     fn different_restored_states_give_different_cluster_ids() {
-        let of = |fingerprint| cluster_id("orders", epoch(fingerprint));
+        let of = |fingerprint| cluster_id("orders", Epoch(MIN_RESTORED_EPOCH + fingerprint));
         assert_eq!(of(7), of(7));
         assert_ne!(of(7), of(8));
-        assert_ne!(of(7), cluster_id("order", epoch(7)));
+        assert_ne!(of(7), cluster_id("order", Epoch(MIN_RESTORED_EPOCH + 7)));
         // The IDs of clusters that were not restored must not change between builds.
         assert_eq!(cluster_id("orders", Epoch(1)).0, 0x0012_5d92_50be_8b4c);
         assert_eq!(cluster_id("orders", Epoch(3)), cluster_id("orders", Epoch(1)));
@@ -124,8 +106,8 @@ mod tests {
             apply_recorded_epoch(dir.path(), configuration(1)).ok(),
             Some(configuration(1))
         );
-        let first = epoch(u32::MAX);
-        fs::write(dir.path().join(FILE_NAME), to_text(first)).expect("a writable directory");
+        let first = Epoch(2_097_151);
+        fs::write(dir.path().join(FILE_NAME), "epoch = 2097151").expect("a writable directory");
         let begun_with = apply_recorded_epoch(dir.path(), configuration(1)).expect("the file");
         assert_eq!(begun_with, configuration(first.0));
         assert!(is_first(configuration(1), &begun_with));

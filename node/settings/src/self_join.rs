@@ -125,7 +125,7 @@ impl Settings {
     pub fn has_edited_address(&self) -> bool {
         let address = |initial: &Configuration| initial.member(self.node).map(|member| member.address.clone());
         let recorded = bootstrap::load(&self.data_dir).ok().flatten();
-        recorded.is_some_and(|recorded| address(&recorded) != address(&self.genesis))
+        recorded.is_some_and(|recorded| address(&recorded.genesis) != address(&self.genesis))
     }
 }
 

@@ -124,7 +124,7 @@ fn whitespace_and_schemes_are_ignored_after_a_restart() {
 
     // A restored node has a journal before its first start.
     std::fs::remove_file(directory.path().join(FOUNDED)).expect("it was written");
-    let told = restored::to_text(first.genesis.epoch());
+    let told = format!("epoch = {}", first.genesis.epoch().0);
     std::fs::write(directory.path().join(restored::FILE_NAME), told).expect("written");
     assert_eq!(read().genesis, first.genesis);
 }
@@ -531,6 +531,7 @@ fn a_node_that_joined_ignores_later_edits_of_members_and_quorum_system() {
     let proposal =
         |epoch: u64, members: &str| toml::from_str(&format!("epoch = {epoch}\n{members}")).expect("a proposal");
     let document = JoinDocument {
+        identity: None,
         cluster: "test".to_owned(),
         node: NodeId(3),
         genesis: proposal(1, &genesis),

@@ -47,7 +47,8 @@ pub use memory::MemoryStatus;
 pub use migration::MigrationStatus;
 pub use reads::{NoReadLeaseReason, ReadsStatus};
 pub use recovery::{
-    RecoveryStatus, describe_foreign_recovery, put_repair_first, suggests_recovery, warns_of_split_brain,
+    RecoveryStatus, describe_foreign_recovery, describe_namesake, put_repair_first, suggests_recovery,
+    warns_of_split_brain,
 };
 pub use rejection::RejectionStatus;
 pub use service::OutOfService;
@@ -185,6 +186,9 @@ pub struct NodeStatus {
     /// The initial configuration of the log.
     #[serde(default)]
     pub genesis: Option<Proposal>,
+    /// What the initial members have agreed on; `None` in a cluster from release 0.8.0 or earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<control::join::ClusterIdentity>,
     /// If this log no longer needs this node, an epoch without the node: that of its removal, or a later one.
     #[serde(default)]
     pub may_stop: Option<u64>,
@@ -586,7 +590,7 @@ impl NodeStatus {
     /// Returns whether this replica serves no clients, because its state has diverged and is not rebuilt yet.
     #[must_use]
     pub fn is_quarantined(&self) -> bool {
-        self.comparison.standing.is_quarantined()
+        self.comparison.standing.is_quarantined() || self.comparison.in_minority
     }
 
     /// Returns the size of the store above which clients cannot add data, or 0 if there is none. It is the lower of the

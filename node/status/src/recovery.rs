@@ -29,7 +29,17 @@ pub fn describe_foreign_recovery(recovery: &str, peer: NodeId, address: &str) ->
     )
 }
 
-/// Returns whether a verdict's advice is a warning that both sides of a recovery run.
+/// Returns the warning that `peer` belongs to another cluster with this one's name and CA.
+#[must_use]
+pub fn describe_namesake(peer: NodeId, address: &str) -> String {
+    format!(
+        "WARNING: node {peer} at {address} belongs to another cluster with the same name, and one of the two takes the \
+         other's node for its member {SPLIT_BRAIN}. See \
+         docs/reference/behaviour/installation.md#two-clusters-with-one-name"
+    )
+}
+
+/// Returns whether a verdict's advice is a warning that both sides of a recovery run, or two clusters with one name.
 #[must_use]
 pub fn warns_of_split_brain(advice: &str) -> bool {
     advice.contains(SPLIT_BRAIN)

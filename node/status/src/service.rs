@@ -101,6 +101,12 @@ impl NodeStatus {
         reasons.into_iter().flatten()
     }
 
+    /// B15: in `default`, returns whether the cluster was created for a restore that is not complete.
+    #[must_use]
+    pub fn awaits_cluster_restore(&self) -> bool {
+        self.restoring && self.identity.is_some_and(|identity| identity.restore.is_some())
+    }
+
     /// Returns the reasons of [`NodeStatus::out_of_service`] for which `/health` fails.
     pub fn health_errors(&self, serializable: bool) -> impl Iterator<Item = String> {
         let reasons = self

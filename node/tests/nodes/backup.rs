@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use proto::etcdserverpb::RangeRequest;
 
-use crate::support::admin::output_text;
+use crate::support::admin::{output_text, run_failing, run_ok};
 use crate::support::{Cluster, Member, etcdctl, grpc, put, run_synod};
 
 pub(crate) fn json_output(output: &Output) -> serde_json::Value {
@@ -49,7 +49,7 @@ fn load(member: &Member, stop: &Arc<AtomicBool>) -> tokio::task::JoinHandle<u64>
     })
 }
 
-async fn save_under_load(cluster: &Cluster, file: &Path) -> (i64, u64) {
+async fn save_under_load(cluster: &Cluster, file: &Path) -> i64 {
     let stop = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = cluster.members.iter().map(|member| load(member, &stop)).collect();
     let follower = (cluster.leader().await + 1) % 3;
@@ -75,16 +75,17 @@ async fn save_under_load(cluster: &Cluster, file: &Path) -> (i64, u64) {
         "{}",
         output_text(&refused)
     );
-    (
-        saved["revision"].as_i64().expect("a number"),
-        saved["slot"].as_u64().expect("a number"),
-    )
+    saved["revision"].as_i64().expect("a number")
 }
 
 /// Checks that `restore` rejects invalid files and the name of the original cluster.
-fn check_restore_rejections(cluster: &Cluster, file: &Path, restored: &Member, directory: &Path) {
+fn check_restore_rejections(cluster: &Cluster, file: &Path) {
+    let (single, namesake) = (
+        Cluster::prepare_as("other", 1, "majority"),
+        Cluster::prepare(1, "majority"),
+    );
+    let settings = single.members[0].settings().to_str().expect("a plain path");
     let bytes = std::fs::read(file).expect("it was saved");
-    let settings = restored.settings().to_str().expect("a plain path");
     let bad = cluster.directory.path().join("bad.snap");
     let path = bad.to_str().expect("a plain path");
     let mut flipped = bytes.clone();
@@ -98,6 +99,7 @@ fn check_restore_rejections(cluster: &Cluster, file: &Path, restored: &Member, d
         for arguments in [
             &["snapshot", "status", path][..],
             &["snapshot", "restore", path, "--settings", settings],
+            &["bootstrap", "--from", path],
         ] {
             let refused = run_synod(arguments);
             assert!(
@@ -107,12 +109,13 @@ fn check_restore_rejections(cluster: &Cluster, file: &Path, restored: &Member, d
             );
         }
     }
-    assert!(!directory.exists(), "an invalid backup creates no directory");
+    assert!(
+        !single.members[0].data().exists(),
+        "an invalid backup creates no directory"
+    );
     let path = file.to_str().expect("a plain path");
-    let own = cluster.members[0].settings().to_str().expect("a plain path");
-    let free = cluster.directory.path().join("free");
-    let free = free.to_str().expect("a plain path");
-    let refused = run_synod(&["snapshot", "restore", path, "--settings", own, "--data-dir", free]);
+    let own = namesake.members[0].settings().to_str().expect("a plain path");
+    let refused = run_synod(&["snapshot", "restore", path, "--settings", own]);
     assert!(
         output_text(&refused).contains("Give it another name"),
         "{}",
@@ -124,46 +127,26 @@ fn check_restore_rejections(cluster: &Cluster, file: &Path, restored: &Member, d
 async fn backup_saved_under_load_restores_into_another_cluster() {
     let cluster = Cluster::start(3, "majority").await;
     let file = cluster.directory.path().join("backup.snap");
-    let (revision, slot) = save_under_load(&cluster, &file).await;
+    let revision = save_under_load(&cluster, &file).await;
     let expected = keys(&cluster.members[0], revision).await;
     assert_eq!(expected.len(), 500);
 
     let mut other = Cluster::prepare_as("other", 3, "majority");
-    let directory = |other: &Cluster, node: u64| other.directory.path().join(format!("data-{node}"));
-    check_restore_rejections(&cluster, &file, &other.members[0], &directory(&other, 1));
-    // Simulate an interrupted restore: the node must not start on that directory, and the next restore replaces it.
+    check_restore_rejections(&cluster, &file);
+    // Simulate an interrupted restore: no empty cluster may replace it, but the next restore does.
     for left in ["making/incoming", "state"] {
-        std::fs::create_dir_all(directory(&other, 1).join(left)).expect("a directory");
+        std::fs::create_dir_all(other.members[0].data().join(left)).expect("a directory");
     }
-    other.members[0].start(false);
-    let (code, reason) = other.members[0].await_exit().await;
-    assert!(
-        code == Some(1) && reason.contains("was interrupted"),
-        "{code:?} {reason}"
-    );
-    for member in &mut other.members {
-        let settings = member.settings().to_str().expect("a plain path").to_owned();
-        let path = file.to_str().expect("a plain path");
-        let restore = ["snapshot", "restore", path, "--settings", &settings, "--keep-revisions"];
-        let restored = run_synod(&restore);
-        assert!(restored.status.success(), "{}", output_text(&restored));
-        let refused = run_synod(&restore);
-        assert!(
-            output_text(&refused).contains("is not empty"),
-            "{}",
-            output_text(&refused)
-        );
-        member.start(false);
-    }
+    other.members.iter_mut().for_each(|member| member.start(false));
+    let refusal = run_failing(&other, &["bootstrap"]).await;
+    assert!(refusal.contains("interrupted restore"), "{refusal}");
+    let path = file.to_str().expect("a plain path");
+    run_ok(&other, &["bootstrap", "--from", path, "--keep-revisions"]).await;
     other.leader().await;
     for member in &other.members {
         assert_eq!(keys(member, revision).await, expected);
         let status = member.status().await.expect("it serves");
-        assert_eq!(
-            (status.cluster.as_str(), status.trimmed >= slot),
-            ("other", true),
-            "{status:?}"
-        );
+        assert_eq!(status.cluster, "other");
     }
     let mut client = other.members[2].client().await.expect("it listens");
     let header = client.put(put("new", "1")).await.expect("a leader").into_inner().header;

@@ -1,6 +1,9 @@
-//! `synod bootstrap`: empty nodes wait for it, and it creates a cluster only once (A15).
+//! `synod bootstrap`: empty nodes wait for it, and it creates a cluster only once (A15, A16, A18).
+
+mod namesakes;
 
 use std::fs;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -8,7 +11,7 @@ use crate::backup::json_output;
 use crate::keyspaces::{get_with_retry, put_with_retry};
 use crate::support::admin::{run_failing, run_ok, synod, words};
 use crate::support::observe::eventually;
-use crate::support::{Cluster, Member, put};
+use crate::support::{Cluster, Member, http_request, put};
 
 const SELF_JOIN: &str = "[self_join]\nrole = \"voter\"";
 
@@ -60,8 +63,10 @@ async fn assert_initial_identities(cluster: &Cluster) {
     let status = cluster.members[leader].status().await.expect("it responds");
     let incarnations = Vec::from_iter(status.members.iter().map(|member| member.incarnation));
     assert_eq!(incarnations, [1, 1, 1]);
+    assert_eq!(status.identity.map(|identity| identity.id), Some(status.cluster_id));
     for member in &cluster.members {
         assert!(!member.data().join("bootstrap-permit").exists());
+        assert_eq!(member.status().await.expect("it responds").identity, status.identity);
     }
 }
 
@@ -120,7 +125,7 @@ async fn a_missing_member_is_awaited_and_concurrent_commands_create_one_cluster(
 async fn an_interrupted_bootstrap_is_finished() {
     let prepare = |member: &Member| {
         fs::create_dir_all(member.data()).expect("created");
-        let permit = format!("node {} of test\n", member.node);
+        let permit = format!("node {} of test\n{}", member.node, json!({ "is_prepared": true }));
         fs::write(member.data().join("bootstrap-permit"), permit).expect("written");
     };
 
@@ -180,4 +185,76 @@ async fn initial_members_that_are_all_wiped_wait_and_yield_to_an_endpoint_with_d
     let text = run_ok(&cluster, &words(&line)).await;
     assert!(text.contains("nothing has changed"), "{text}");
     assert!(cluster.members.iter().all(|member| !member.data().exists()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unattended_members_agree_on_one_identity_although_they_are_killed_meanwhile() {
+    let mut cluster = Cluster::prepare(3, "majority");
+    cluster.members[0].start(true);
+    await_reason(&cluster, 0, "until a quorum of the initial members").await;
+    assert!(!has_data(&cluster.members[0]));
+
+    cluster.members[1..].iter_mut().for_each(|member| member.start(true));
+    let has_voted = |member: &Member| member.data().exists();
+    while !cluster.members.iter().any(has_voted) {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    cluster.members.iter_mut().for_each(Member::kill);
+    cluster
+        .members
+        .iter_mut()
+        .for_each(|member| member.start(!has_data(member)));
+    assert_initial_identities(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_has_lost_the_record_of_the_identity_takes_the_id_from_its_journal() {
+    let mut cluster = create_cluster().await;
+    cluster.members[2].stop();
+    fs::remove_file(cluster.members[2].data().join("founded.toml")).expect("it was written");
+    cluster.members[2].start(false);
+    assert_initial_identities(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_record_prevents_a_second_cluster_but_not_the_end_of_an_interrupted_bootstrap() {
+    let mut cluster = Cluster::prepare_with(1, "majority", &[], "[admin]\ntoken_file = \"admin.token\"");
+    let directory = cluster.directory.path().to_owned();
+    fs::write(directory.join("admin.token"), "the-token-of-this-cluster").expect("written");
+    fs::create_dir(directory.join("ca")).expect("created");
+    let line = "bootstrap --token-file admin.token";
+    start_waiting(&mut cluster, &[0]).await;
+
+    // The first command was killed between its record and its request.
+    let headers = &["Authorization: Bearer the-token-of-this-cluster"];
+    let checked = http_request(
+        cluster.members[0].http,
+        "POST /v1/bootstrap",
+        headers,
+        r#"{"dry_run":true}"#,
+    )
+    .await;
+    let checked: Value = serde_json::from_str(&checked.expect("it responds").body).expect("JSON");
+    assert!(!cluster.members[0].data().exists());
+    fs::write(
+        directory.join("bootstrapped"),
+        checked["ticket"].as_str().expect("a ticket"),
+    )
+    .expect("written");
+    run_ok(&cluster, &words(line)).await;
+    let first = cluster.await_status(0, "it responds", |_| true).await.cluster_id;
+
+    // The same holds if that command has recorded nothing else.
+    for record in [None, checked["ticket"].as_str()] {
+        if let Some(record) = record {
+            fs::write(directory.join("bootstrapped"), record).expect("written");
+        }
+        wipe(&mut cluster.members[0]);
+        start_waiting(&mut cluster, &[0]).await;
+        let refusal = run_failing(&cluster, &words(line)).await;
+        assert!(refusal.contains("was created before"), "{refusal}");
+        assert!(!cluster.members[0].data().exists());
+        run_ok(&cluster, &words(&format!("{line} --new"))).await;
+        assert_ne!(cluster.await_status(0, "it responds", |_| true).await.cluster_id, first);
+    }
 }

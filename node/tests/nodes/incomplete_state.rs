@@ -89,16 +89,14 @@ async fn assert_reports_nothing(cluster: &Cluster, index: usize) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_lost_its_state_rejects_calls_until_it_knows_its_users() {
     // The journals of a restored cluster begin after the backup, so they cannot rebuild a state.
-    let old = Cluster::start(1, "majority").await;
+    let mut old = Cluster::prepare_as("other", 1, "majority");
+    old.bootstrap().await;
     enable_auth(old.members[0].channel()).await;
     let file = old.directory.path().join("backup.snap").display().to_string();
     let endpoints = format!("--endpoints=127.0.0.1:{}", old.members[0].clients);
     run_ok(&old, &["snapshot", "save", &file, &endpoints, "--user=root:secret"]).await;
-    let mut cluster = Cluster::prepare_as("other", 3, "majority");
-    for member in &cluster.members {
-        let settings = format!("--settings={}", member.settings().display());
-        run_ok(&cluster, &["snapshot", "restore", &file, &settings, "--keep-revisions"]).await;
-    }
+    let mut cluster = crate::restored_cluster::restore_and_grow(file.as_ref()).await;
+    cluster.members.iter_mut().for_each(Member::stop);
     std::fs::remove_dir_all(cluster.members[2].data().join("state")).expect("a state");
     cluster.members[2].start(false);
     assert_reports_nothing(&cluster, 2).await;

@@ -11,8 +11,9 @@ use storage::snapshot::{SnapshotBuilder, SnapshotHeader, SnapshotOrigin};
 use transport::frames::MAX_FRAME;
 
 use crate::catch_up::await_convergence;
-use crate::support::Cluster;
+use crate::restored_cluster::{bootstrap_from, restore_and_grow};
 use crate::support::admin::{output_text, run_ok, synod};
+use crate::support::{Cluster, Member};
 
 /// Writes a backup whose only key, `large`, has this value.
 fn write_backup(path: &Path, value: &[u8]) {
@@ -54,39 +55,44 @@ fn write_backup(path: &Path, value: &[u8]) {
     std::fs::write(path, parts.concat()).expect("written");
 }
 
+async fn read_value(member: &Member) -> Vec<u8> {
+    let client = member.client().await.expect("it listens");
+    let request = RangeRequest {
+        key: "large".into(),
+        ..RangeRequest::default()
+    };
+    let answer = client.max_decoding_message_size(usize::MAX).range(request).await;
+    answer.expect("a read").into_inner().kvs[0].value.to_vec()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bootstrap_restores_a_value_above_the_request_limit() {
+    let mut cluster = Cluster::prepare(3, "majority");
+    let value = base::random::Random::new(1).bytes(11 << 20);
+    let file = cluster.directory.path().join("large.snap");
+    write_backup(&file, &value);
+    bootstrap_from(&mut cluster, &file, &[]).await;
+    await_convergence(&cluster).await;
+    for member in &cluster.members {
+        assert!(read_value(member).await == value);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_value_reaches_every_member_or_the_error_names_its_key() {
-    let mut cluster = Cluster::prepare(3, "majority");
     let value: Vec<u8> = (0..MAX_FRAME + 1).map(|at| (at % 251) as u8).collect();
-    write_backup(&cluster.directory.path().join("large.snap"), &value);
-    for settings in ["n1.toml", "n2.toml", "n3.toml"] {
-        run_ok(
-            &cluster,
-            &[
-                "snapshot",
-                "restore",
-                "large.snap",
-                "--settings",
-                settings,
-                "--keep-revisions",
-            ],
-        )
-        .await;
-    }
-    cluster.members.iter_mut().for_each(|member| member.start(false));
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("large.snap");
+    write_backup(&file, &value);
+    let mut cluster = restore_and_grow(&file).await;
+    std::fs::copy(file, cluster.directory.path().join("large.snap")).expect("copied");
     let victim = (cluster.leader().await + 1) % 3;
     await_convergence(&cluster).await;
     cluster.members[victim].kill();
     std::fs::remove_dir_all(cluster.members[victim].data().join("state")).expect("the directory");
     cluster.members[victim].start(false);
     await_convergence(&cluster).await;
-    let client = cluster.members[victim].client().await.expect("it listens");
-    let request = RangeRequest {
-        key: "large".into(),
-        ..RangeRequest::default()
-    };
-    let answer = client.max_decoding_message_size(usize::MAX).range(request).await;
-    assert!(answer.expect("a read").into_inner().kvs[0].value == value);
+    assert!(read_value(&cluster.members[victim]).await == value);
 
     let refused = synod(&cluster, &["snapshot", "restore", "large.snap", "--keyspace", "orders"]).await;
     let reason = output_text(&refused);

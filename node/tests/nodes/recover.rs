@@ -44,19 +44,7 @@ fn content(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 /// ones.
 async fn restore_cluster(file: &Path) -> (Cluster, BTreeMap<String, String>) {
     let mut other = Cluster::prepare_as("other", 3, "majority");
-    for member in &mut other.members {
-        let settings = member.settings().to_owned();
-        let done = run_synod(&[
-            "snapshot",
-            "restore",
-            text(file),
-            "--settings",
-            text(&settings),
-            "--keep-revisions",
-        ]);
-        assert!(done.status.success(), "{}", output_text(&done));
-        member.start(false);
-    }
+    crate::restored_cluster::bootstrap_from(&mut other, file, &["--keep-revisions"]).await;
     other.leader().await;
     let found = keys(&other.members[0]).await;
     for member in &other.members[1..] {

@@ -1,5 +1,7 @@
 //! Access to a cluster that was restored from a backup.
 
+mod replacement;
+
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Output;
@@ -13,7 +15,7 @@ use tonic::{Code, Request};
 
 use crate::backup::{json_output, keys};
 use crate::etcd_semantics::auth_enabled::enable_auth;
-use crate::support::admin::output_text;
+use crate::support::admin::{issue_certificate, output_text, run_ok, words};
 use crate::support::{Cluster, Member, put, run_synod};
 use crate::watches::script::Watcher;
 
@@ -44,6 +46,33 @@ fn try_restore(member: &Member, file: &Path, flags: &[&str]) -> Output {
 fn restore(member: &Member, file: &Path, flags: &[&str]) {
     let restored = try_restore(member, file, flags);
     assert!(restored.status.success(), "{}", output_text(&restored));
+}
+
+/// Starts the nodes with empty disks, and restores a backup into them.
+pub(crate) async fn bootstrap_from(cluster: &mut Cluster, file: &Path, flags: &[&str]) {
+    cluster.members.iter_mut().for_each(|member| member.start(false));
+    run_ok(cluster, &[&["bootstrap", "--from", text(file)], flags].concat()).await;
+}
+
+/// Restores a backup into the data directory of one node, and adds two voters. No journal has the restored data.
+pub(crate) async fn restore_and_grow(file: &Path) -> Cluster {
+    let mut cluster = Cluster::prepare(1, "majority");
+    restore(&cluster.members[0], file, KEEP);
+    cluster.members[0].start(false);
+    cluster.leader().await;
+    for node in [2, 3] {
+        issue_certificate(&cluster, node).await;
+        let address = cluster.add_joining_node(node);
+        let place = format!("--node {node} --region region-{node} --address {address}");
+        run_ok(
+            &cluster,
+            &words(&format!("member add n{node} {place} --out n{node}.join.toml")),
+        )
+        .await;
+        cluster.members[node as usize - 1].join(&format!("n{node}.join.toml"));
+    }
+    run_ok(&cluster, &words("member promote n2 n3 --wait 120s")).await;
+    cluster
 }
 
 fn text(path: &Path) -> &str {
@@ -109,23 +138,13 @@ async fn each_restore_of_one_backup_continues_above_the_earlier_ones() {
     let mut seen = write(&old.members[0], "lost").await;
     for count in [1, 3, 1] {
         let mut new = Cluster::prepare_as("other", count, "majority");
-        let time = format!("--restore-time={}", archive::Timestamp::now());
-        let flags = if count > 1 {
-            let asked = try_restore(&new.members[0], &file, &[]);
-            assert!(!asked.status.success() && output_text(&asked).contains("--restore-time"));
-            let future = try_restore(&new.members[0], &file, &["--restore-time=2200-01-01T00:00Z"]);
-            assert!(!future.status.success() && output_text(&future).contains("in the future"));
-            let past = try_restore(&new.members[0], &file, &["--restore-time=2025-06-01T00:00Z"]);
-            assert!(!past.status.success() && output_text(&past).contains("over a day ago"));
-            let relative = try_restore(&new.members[0], &file, &["--restore-time=1s ago"]);
-            assert!(!relative.status.success() && output_text(&relative).contains("the same value"));
-            vec![time.as_str()]
+        if count > 1 {
+            let refused = try_restore(&new.members[0], &file, &[]);
+            assert!(!refused.status.success() && output_text(&refused).contains("synod bootstrap --from"));
+            bootstrap_from(&mut new, &file, &[]).await;
         } else {
-            Vec::new()
-        };
-        for member in &mut new.members {
-            restore(member, &file, &flags);
-            member.start(false);
+            restore(&new.members[0], &file, &[]);
+            new.members[0].start(false);
         }
         let leader = &new.members[new.leader().await];
         assert_eq!(new.await_agreement().await[0].1, b"saved");
@@ -139,28 +158,17 @@ async fn each_restore_of_one_backup_continues_above_the_earlier_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_that_were_restored_differently_never_serve_together() {
+async fn two_restores_of_one_file_with_equal_flags_are_different_clusters() {
     let old = Cluster::start(1, "majority").await;
-    write(&old.members[0], "1").await;
     let file = save(&old);
-    let mut new = Cluster::prepare_as("other", 3, "majority");
-    for member in &mut new.members {
-        restore(member, &file, if member.node < 3 { BUMP } else { KEEP });
-        member.start(false);
+    let mut ids = Vec::new();
+    for _ in 0..2 {
+        let mut new = Cluster::prepare_as("other", 1, "majority");
+        restore(&new.members[0], &file, KEEP);
+        new.members[0].start(false);
+        ids.push(new.await_status(0, "it responds", |_| true).await.cluster_id);
     }
-    new.leader_among(&[0, 1]).await;
-    write(&new.members[0], "2").await;
-    new.await_message(2, "restored from the same file").await;
-    let status = new
-        .await_status(2, "the refused node answers", |status| status.recovered)
-        .await;
-    assert_eq!((status.leader, status.healthy), (None, false));
-    // A node that was restored like the others is accepted.
-    new.members[2].kill();
-    std::fs::remove_dir_all(new.members[2].data()).expect("it was made");
-    restore(&new.members[2], &file, BUMP);
-    new.members[2].start(false);
-    assert_eq!(new.await_agreement().await[0].1, b"2");
+    assert_ne!(ids[0], ids[1]);
 }
 
 async fn log_in(member: &Member) -> String {
@@ -264,14 +272,12 @@ async fn the_revision_of_an_empty_backup_is_raised_on_every_member() {
     assert_eq!(status(&raised)["revision"], 1001);
 
     let mut new = Cluster::prepare_as("other", 3, "majority");
-    for member in &new.members {
-        restore(member, &file, BUMP);
-    }
-    // The raised revision is in no log entry, so a member without a state must fetch it.
-    std::fs::remove_dir_all(new.members[2].data().join("state")).expect("a state");
-    new.members.iter_mut().for_each(|member| member.start(false));
+    bootstrap_from(&mut new, &file, BUMP).await;
     assert_watches_begin_at(&new, 1001).await;
     assert_eq!(new.await_agreement().await, [(b"a".to_vec(), b"1".to_vec(), 1002)]);
+
+    // The raised revision of this file is in no log entry, so the members that join must fetch it.
+    assert_watches_begin_at(&restore_and_grow(&raised).await, 1001).await;
 
     let mut converted = Cluster::prepare_as("third", 1, "majority");
     restore(&converted.members[0], &raised, KEEP);

@@ -88,16 +88,17 @@ impl SharedState {
         }
         self.generation.mismatches.send_replace(());
         Err(PeerRejection::WrongCluster(format!(
-            "its cluster id is {cluster_id:016x}, but this node's is {own:016x}. All nodes of a restored cluster must \
-             be restored from the same file with the same flags. The ids also differ if `synod recover` has excluded \
-             one of the two nodes"
+            "its cluster id is {cluster_id:016x}, but this node's is {own:016x}. Either two clusters have the same \
+             name, or `synod recover` has excluded one of the two nodes: see `synod status`"
         )))
     }
 
     /// Reports a mismatch if a peer has closed its connection because of this node's welcome. A node that cannot dial
     /// the survivors, for example because they are behind a NAT, learns of a recovery only in this way.
     pub(super) fn check_close_reason(&self, error: &ConnectionError) {
-        if PeerRejection::from_connection(error).is_some_and(|rejection| rejection.is_wrong_cluster_for_peer()) {
+        if let Some(rejection) = PeerRejection::from_connection(error).filter(PeerRejection::is_wrong_cluster_for_peer)
+        {
+            self.metrics.rejected(&rejection);
             self.generation.mismatches.send_replace(());
         }
     }

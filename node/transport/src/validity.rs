@@ -62,12 +62,15 @@ pub struct RevokedNodes {
     pub cluster: String,
     /// For each node, the [`NodeCertificate::issued_at`] from which on its certificates are accepted.
     pub issued_before: BTreeMap<NodeId, i64>,
+    /// The same for all other nodes.
+    pub others_issued_before: Option<i64>,
 }
 
 impl RevokedNodes {
     /// Returns whether the certificate is revoked.
     pub fn contains(&self, certificate: &NodeCertificate) -> bool {
         let limit = self.issued_before.get(&certificate.identity.node);
+        let limit = limit.or(self.others_issued_before.as_ref());
         certificate.identity.cluster == self.cluster && limit.is_some_and(|limit| certificate.issued_at < *limit)
     }
 }

@@ -2,7 +2,6 @@
 //!
 //! ```text
 //! making/{state,journal}   may be incomplete; no node has run on it, so it is removed and created again
-//! restored.toml            renamed into place, if the state came from a backup
 //! state                    renamed into place
 //! journal                  renamed into place; from here on the directory belongs to a node
 //! ```
@@ -43,7 +42,8 @@ pub enum DirectoryStatus {
 }
 
 impl Store {
-    /// The file that marks a directory in which a node may create a store. The directory still counts as empty.
+    /// The file with a node's part in the creation of its cluster. The directory still counts as empty, also with the
+    /// temporary file whose name begins alike.
     pub const BOOTSTRAP_PERMIT: &str = "bootstrap-permit";
 
     /// Creates an empty data directory and its parents durably, unless it exists.
@@ -63,8 +63,7 @@ fn creation_dir(dir: &Path) -> PathBuf {
 /// The name of the temporary subdirectory in which a new store is built.
 pub(crate) const CREATION_DIR: &str = "making";
 
-/// The file with the first epoch of a node that was restored from a backup. It is written together with the restored
-/// state.
+/// A file that an interrupted restore of release 0.8.0 or earlier may have left.
 const RESTORED_FILE: &str = "restored.toml";
 
 /// The names, besides those of the journal and the state, that occur only in a node's data directory. Each of them
@@ -83,7 +82,7 @@ const NODE_FILES: [&str; 7] = [
 pub(crate) fn interrupted_message(dir: &Path) -> String {
     format!(
         "the creation of the data directory {} was interrupted, and no node ever ran on it: if it was a restore, repeat \
-         `synod snapshot restore`; otherwise start the node with --bootstrap, which creates it again",
+         `synod snapshot restore`; otherwise delete the directory, and start the node again",
         dir.display()
     )
 }
@@ -113,7 +112,8 @@ fn unrelated_entries(dir: &Path) -> io::Result<Vec<String>> {
     for entry in optional(fs::read_dir(dir))?.into_iter().flatten() {
         let entry = entry?;
         let name = entry.file_name();
-        if !is_ignorable(&entry)? && name != Store::FENCED_DIR && name != Store::BOOTSTRAP_PERMIT {
+        let is_permit = name.as_encoded_bytes().starts_with(Store::BOOTSTRAP_PERMIT.as_bytes());
+        if !is_ignorable(&entry)? && name != Store::FENCED_DIR && !is_permit {
             names.push(name.to_string_lossy().into_owned());
         }
     }
@@ -166,12 +166,6 @@ pub(super) fn create_store(
     }
     sync(&making).map_err(directory)?;
     reached(CrashPoint::Made);
-    let restored = making.join(RESTORED_FILE);
-    if exists(&restored).map_err(directory)? {
-        sync(&restored)
-            .and_then(|()| fs::rename(&restored, dir.join(RESTORED_FILE)))
-            .map_err(directory)?;
-    }
     named(state_dir).map_err(directory)?;
     reached(CrashPoint::StateNamed);
     named(journal_dir).map_err(directory)?;

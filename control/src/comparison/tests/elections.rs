@@ -31,6 +31,19 @@ fn a_corrupted_vote_that_is_chosen_again_outvotes_nobody() {
 }
 
 #[test]
+fn a_replica_in_the_minority_serves_no_clients_although_it_is_not_outvoted() {
+    assert_kills(ControlMutant::MinorityServes, || {
+        let mut log = Log::new(&[0; 3]);
+        log.run();
+        log.elect(Some(1), 2);
+        log.run();
+        let statuses = Vec::from_iter(log.replicas.iter().map(|replica| replica.comparator.status()));
+        statuses.iter().all(|status| status.standing == Disputed)
+            && statuses.iter().filter(|status| status.in_minority).count() == 1
+    });
+}
+
+#[test]
 fn a_corrupted_vote_outvotes_nobody_while_the_only_node_that_knows_of_it_is_down() {
     assert_kills(ControlMutant::ReproposedVoteOutvotes, || {
         let mut log = Log::new(&[0; 5]);

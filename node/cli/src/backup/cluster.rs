@@ -1,9 +1,11 @@
-//! `synod backup restore --all`: restores every keyspace of a cluster from its archive alone.
+//! `synod backup restore --all` and `synod bootstrap --from`: restores every keyspace of a cluster from its archive.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use archive::{ArchiveReader, History, RestoreError, RestoredKeyspace, Target};
+use backup::RestoreSteps;
+use settings::Limits;
 use settings::keyspace::DEFAULT;
 
 use super::command_line::PrintedCommand;
@@ -18,6 +20,8 @@ use super::point::target_at_end;
 use super::protection::ProtectionReader;
 use super::restore::{RestoreArgs, rebuild, rebuild_allowing_idle, restored_json};
 use super::revisions::RestorePoint;
+use crate::bucket_flags::BucketFlags;
+use crate::create_cluster::ClusterRestore;
 use crate::keyspace::PlacementChoice;
 use crate::output::{print_step, print_step_with};
 use crate::restore::{RestorePolicy, check_space, fetch_tombstone, placement_of, read_steps, send_restore};
@@ -44,21 +48,57 @@ impl RebuiltKeyspace {
     }
 }
 
-pub(super) fn restore(args: &RestoreArgs, live: &LiveCluster<'_>, reader: &ArchiveReader) -> Result<()> {
-    let histories = select_cluster(args, live, reader)?;
-    let cluster = histories
-        .first()
-        .map(|history| hex(history.id().cluster_id))
-        .unwrap_or_default();
-    let command = PrintedCommand::current("restore")
+/// Returns whether `source` is the URL of a continuous backup.
+pub(crate) fn is_archive(source: &Path, flags: &BucketFlags) -> Result<bool> {
+    match source
+        .to_str()
+        .filter(|text| text.contains("://") && !text.ends_with(".snap"))
+    {
+        Some(url) => Ok(!flags.open(&url.parse()?)?.histories()?.is_empty()),
+        None => Ok(false),
+    }
+}
+
+/// Creates a cluster from the archive at `url`.
+pub(crate) fn restore_cluster(restore: &ClusterRestore<'_>, url: &str) -> Result<()> {
+    let args = &RestoreArgs::of_bootstrap(restore, url);
+    // The cluster runs only if this command is repeated.
+    let before = LiveCluster::fetch(&args.admin.nodes);
+    let reader = &args.source.open(&before, None)?;
+    let histories = select_cluster(args, &before, reader, before.default.as_ref().ok())?;
+    let command = pin(PrintedCommand::of_bootstrap(url), args, &histories);
+    let mut omissions = Omissions::new(args, &before, &command);
+    let dir = work_directory(args.work_dir.as_deref())?;
+    let rebuilt = rebuild_all(args, &before, reader, &histories, dir.path(), &mut omissions)?;
+
+    let default = rebuilt.last().context("default is not restored")?;
+    if !restore.create_cluster(&RestoreSteps::check(&default.file, 1, Limits::MAX_REQUEST_BYTES)?)? {
+        return omissions.into_result();
+    }
+    let live = LiveCluster::fetch(&args.admin.nodes);
+    restore_rebuilt(args, &live, reader, rebuilt, &command)?;
+    omissions.into_result()
+}
+
+/// Makes a command select the same cluster and point when it is run later.
+fn pin(command: PrintedCommand, args: &RestoreArgs, histories: &[History]) -> PrintedCommand {
+    let cluster = histories.first().map(|history| hex(history.id().cluster_id));
+    command
         .with_target(args.target())
-        .with("--cluster", cluster);
+        .with("--cluster", cluster.unwrap_or_default())
+}
+
+pub(super) fn restore(args: &RestoreArgs, live: &LiveCluster<'_>, reader: &ArchiveReader) -> Result<()> {
+    let new = args.to.is_none().then(|| NodeBackup::fetch_with_id(&args.admin.nodes));
+    let new = new.transpose().context("no node of the new cluster responded")?;
+    let histories = select_cluster(args, live, reader, new.as_ref())?;
+    let command = pin(PrintedCommand::current("restore"), args, &histories);
     let mut omissions = Omissions::new(args, live, &command);
     if let Some(dir) = &args.to {
         write_files(args, live, reader, &histories, dir, &mut omissions)?;
         return omissions.into_result();
     }
-    let (bump, access) = (args.bump.stated()?, args.access.load()?);
+    args.access.load()?;
     let dir = work_directory(args.work_dir.as_deref())?;
     if !args.skip.iter().any(|name| name == DEFAULT) {
         args.placement
@@ -67,6 +107,19 @@ pub(super) fn restore(args: &RestoreArgs, live: &LiveCluster<'_>, reader: &Archi
     }
     // Every file is rebuilt and checked before anything changes.
     let rebuilt = rebuild_all(args, live, reader, &histories, dir.path(), &mut omissions)?;
+    restore_rebuilt(args, live, reader, rebuilt, &command)?;
+    omissions.into_result()
+}
+
+/// Restores the keyspaces into the running cluster, after checking all of them.
+fn restore_rebuilt(
+    args: &RestoreArgs,
+    live: &LiveCluster<'_>,
+    reader: &ArchiveReader,
+    rebuilt: Vec<RebuiltKeyspace>,
+    command: &PrintedCommand,
+) -> Result<()> {
+    let (bump, access) = (args.bump.stated()?, args.access.load()?);
     let ends = ProtectionReader::new(args, live, reader);
     let mut checked = Vec::new();
     // `default` is checked first, because it tells whether this is the wrong cluster.
@@ -119,7 +172,7 @@ pub(super) fn restore(args: &RestoreArgs, live: &LiveCluster<'_>, reader: &Archi
         one.restored.summary = steps.into_summary();
         print_restored(&one, "the cluster");
     }
-    omissions.into_result()
+    Ok(())
 }
 
 /// Writes `dir/NAME.snap` for each keyspace, or none of these files.
@@ -153,14 +206,15 @@ fn write_files(
         .with_context(named)
 }
 
-/// Returns the histories of the one cluster that the options select.
-fn select_cluster(args: &RestoreArgs, live: &LiveCluster<'_>, reader: &ArchiveReader) -> Result<Vec<History>> {
+/// Returns the histories of the one cluster that the options select. The `new` cluster may archive to the same URL.
+fn select_cluster(
+    args: &RestoreArgs,
+    live: &LiveCluster<'_>,
+    reader: &ArchiveReader,
+    new: Option<&NodeBackup>,
+) -> Result<Vec<History>> {
     let mut histories = args.source.select(reader, None, live.running())?;
-    if args.to.is_none() {
-        // The new cluster may already archive to the same URL.
-        let new = NodeBackup::fetch_with_id(&args.admin.nodes).context("no node of the new cluster responded")?;
-        histories.retain(|history| !new.owns(history.id()));
-    }
+    histories.retain(|history| new.is_none_or(|new| !new.owns(history.id())));
     let Some(first) = histories.first().map(|history| history.id().cluster_id) else {
         bail!("the only matching archive is that of the running cluster, and --all restores into a new cluster");
     };

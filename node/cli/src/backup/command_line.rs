@@ -23,6 +23,21 @@ impl PrintedCommand {
         PrintedCommand::new(subcommand, arguments.collect())
     }
 
+    /// Returns the `synod backup restore --all` that does for a running cluster what this `synod bootstrap` does.
+    pub(super) fn of_bootstrap(url: &str) -> PrintedCommand {
+        let arguments = std::env::args_os()
+            .skip(1)
+            .map(|word| word.to_string_lossy().into_owned());
+        let mut arguments = Vec::from_iter(arguments);
+        if let Some(index) = arguments.iter().position(|word| word == "bootstrap") {
+            arguments[index] = "--all".to_owned();
+        }
+        let subcommand = "restore";
+        PrintedCommand { subcommand, arguments }
+            .without(&["--from", "--wait"])
+            .with("--url", url)
+    }
+
     fn new(subcommand: &'static str, mut arguments: Vec<String>) -> PrintedCommand {
         for name in ["backup", subcommand] {
             if let Some(index) = arguments.iter().position(|word| word == name) {

@@ -28,6 +28,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 
+pub(crate) use self::cluster::{is_archive, restore_cluster};
 use crate::output::exit_code;
 use crate::work_directory::clean_up_on_signal;
 

@@ -68,6 +68,15 @@ pub(super) fn not_empty(name: &str) -> anyhow::Error {
 }
 
 impl RestorePlacement {
+    pub(super) fn new(options: PlacementOptions, accept: Vec<RiskKind>) -> RestorePlacement {
+        RestorePlacement {
+            home: None,
+            options,
+            system: None,
+            accept,
+        }
+    }
+
     /// Fails if the keyspace `name` cannot be restored into, with these steps if they are known already.
     pub(super) fn check_keyspace(
         &self,

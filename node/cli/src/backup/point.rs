@@ -8,7 +8,7 @@ use paxos::Slot;
 use super::live::LiveCluster;
 use super::source::SourceArgs;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct PointArgs {
     /// The state at this time: '2026-12-26 10:15:00Z', '2026-12-26T11:15+01:00' or '10 minutes ago'
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
@@ -31,6 +31,14 @@ pub(super) struct PointArgs {
 }
 
 impl PointArgs {
+    /// Returns the options for this time, or for the end of the archive.
+    pub(super) fn at(at: Option<Timestamp>) -> PointArgs {
+        PointArgs {
+            at,
+            ..PointArgs::default()
+        }
+    }
+
     /// Adds the objects at `--previous-url` to an archive.
     pub(super) fn add_previous(
         &self,

@@ -23,6 +23,7 @@ use super::protection::ProtectionReader;
 use super::revisions::RestorePoint;
 use super::source::SourceArgs;
 use crate::backup_summary::{format_state, summary_json};
+use crate::create_cluster::ClusterRestore;
 use crate::keyspace::backup_text;
 use crate::keyspace_client::AdminTarget;
 use crate::output::print_result;
@@ -97,6 +98,26 @@ pub(super) struct RestoreArgs {
 }
 
 impl RestoreArgs {
+    /// Returns the options that restore all keyspaces of the archive at `url` for `synod bootstrap`.
+    pub(super) fn of_bootstrap(restore: &ClusterRestore<'_>, url: &str) -> RestoreArgs {
+        let options = restore.options;
+        RestoreArgs {
+            name: None,
+            all: true,
+            skip: options.skip.clone(),
+            point: PointArgs::at(options.at),
+            keyspace: None,
+            to: None,
+            skip_digest_check: false,
+            work_dir: options.work_dir.clone(),
+            source: SourceArgs::at(url, options.bucket.clone(), options.cluster.clone()),
+            placement: RestorePlacement::new(options.placement.clone(), options.accept.clone()),
+            bump: options.bump.clone(),
+            access: options.access.clone(),
+            admin: restore.admin.clone(),
+        }
+    }
+
     pub(super) fn run(&self) -> Result<()> {
         let bump = self.bump.stated()?;
         let mut live = LiveCluster::fetch(&self.admin.nodes);

@@ -82,6 +82,18 @@ impl Location {
 }
 
 impl SourceArgs {
+    /// Returns the options for the archive at `url`.
+    pub(super) fn at(url: &str, bucket: BucketFlags, cluster: Option<String>) -> SourceArgs {
+        let text = url.to_owned();
+        SourceArgs {
+            url: Some(UrlOption { text, is_flag: true }),
+            settings: None,
+            bucket,
+            cluster,
+            id: None,
+        }
+    }
+
     /// Opens the archive in `--url`, or else the one to which `keyspace` is archived now, or else the cluster's.
     pub(super) fn open(&self, live: &LiveCluster<'_>, keyspace: Option<&str>) -> Result<ArchiveReader> {
         let is_cluster_url = |main| live.cluster_url().is_some_and(|url| is_same_archive(url, &main));

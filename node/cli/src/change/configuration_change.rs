@@ -106,8 +106,8 @@ impl ConfigurationChange<'_> {
         let names = Vec::from_iter(removed.iter().map(|member| member.name.as_str()));
         Some(format!(
             "after this change, a quorum of the initial members has left the cluster ({}). On empty disks, \
-             `synod bootstrap`, or a --bootstrap deadline that has not passed, would make them a second cluster with \
-             the same ID. Disable their services before you wipe them",
+             `synod bootstrap`, or a --bootstrap deadline that has not passed, would make them a second cluster unless \
+             the command finds its record. Disable their services before you wipe them",
             names.join(", ")
         ))
     }

@@ -64,16 +64,10 @@ pub(crate) struct LostCertificateError {
     cluster: String,
 }
 
-/// The client port through which a restored copy will be served.
-pub(crate) struct ServingPort<'a> {
-    pub(crate) cluster: &'a str,
-    pub(crate) accepts_any_client: bool,
-}
-
-impl ServingPort<'_> {
-    /// Compares the port with that of the cluster `origin`, for a copy that has no login and no CA of its own.
-    pub(crate) fn check_origin(&self, origin: &str) -> Result<(), LostCertificateError> {
-        if self.accepts_any_client && self.cluster != origin {
+impl LostCertificateError {
+    /// Fails if a copy without a login or a CA of its own, from the other cluster `origin`, would accept any client.
+    pub(crate) fn check(origin: &str, accepts_any_client: bool) -> Result<(), LostCertificateError> {
+        if accepts_any_client {
             let cluster = origin.escape_debug().to_string();
             return Err(LostCertificateError { cluster });
         }
@@ -140,19 +134,6 @@ mod tests {
         assert!(is_allowed(true, None, false, true));
         assert!(!is_allowed(false, Some(&orders(true)), false, true));
         assert!(is_allowed(true, Some(&orders(true)), true, false));
-    }
-
-    #[test]
-    fn only_a_copy_from_another_cluster_on_an_open_port_may_have_lost_its_certificates() {
-        let is_allowed = |origin, accepts_any_client| {
-            let port = ServingPort {
-                cluster: "shop",
-                accepts_any_client,
-            };
-            port.check_origin(origin).is_ok()
-        };
-        assert!(is_allowed("shop", true) && is_allowed("other", false));
-        assert!(!is_allowed("other", true));
     }
 
     #[test]

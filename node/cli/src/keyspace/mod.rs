@@ -24,7 +24,7 @@ use client::admin::calls;
 use serde_json::json;
 
 pub(super) use create::KeyspaceSpec;
-pub(super) use logins::{LOGIN_FLAGS, NewKeyspace, Original, ServingPort};
+pub(super) use logins::{LOGIN_FLAGS, LostCertificateError, NewKeyspace, Original};
 pub(super) use placement::{PlacementChoice, PlacementOptions, backup_text};
 pub(super) use protection::hash_password;
 

@@ -18,7 +18,7 @@ use storage::machine::PlacementBackup;
 use crate::keyspace_client::KeyspaceClient;
 
 /// The options that state a keyspace's regions and its continuous backup.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub(crate) struct PlacementOptions {
     /// Keeps the keyspace only on the nodes in these regions, comma-separated
     #[arg(long, value_name = "REGION", value_delimiter = ',', value_parser = parse_region)]

@@ -241,6 +241,7 @@ fn write(live: &ClusterStatus, member: &str, disk: JoinDiskState, out: Option<&P
     let join = JoinDocument {
         cluster: status.cluster.clone(),
         node,
+        identity: status.identity,
         genesis: genesis.with_context(|| {
             format!("{endpoint} does not know the cluster's first configuration: use another node (--endpoints)")
         })?,

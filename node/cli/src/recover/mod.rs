@@ -44,7 +44,7 @@ If no node can run, --from reads the remaining disks without changing them, and 
 with a report of certain, guessed and lost writes. Stop every node first, for good:
   synod recover --unsafe --settings node-1.toml --from /var/lib/synod/node --out rescued.snap
   less rescued.snap.report
-  synod snapshot restore rescued.snap --settings new-1.toml --restore-time 2026-12-26T10:15:00Z
+  synod bootstrap --from rescued.snap
 
 If one keyspace has lost its directories on nodes that still run, delete it, so that they close the remaining ones:
   synod keyspace delete orders --accept-risk lost-writes

@@ -145,12 +145,10 @@ fn next_steps(arguments: &Arguments, report: &Path) -> String {
              synod snapshot restore {to} --keyspace {name} --home REGION"
         );
     }
-    let now = archive::Timestamp::now();
     let others = others(arguments).map_or(String::new(), |others| format!("{others}\n"));
     format!(
-        "{others}The report is in {report}. Next, for each node of a NEW cluster (another `cluster` name, new certificates):\n  \
-         synod snapshot restore {to} --settings NEW.toml --restore-time {now}\n  \
-         synod start --settings NEW.toml"
+        "{others}The report is in {report}. Next, start the nodes of a NEW cluster with empty disks, and run:\n  \
+         synod bootstrap --from {to}"
     )
 }
 

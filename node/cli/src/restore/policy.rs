@@ -12,11 +12,11 @@ use client::admin::calls;
 use settings::keyspace::DEFAULT;
 use status::{KeyspaceStatus, NodeStatus};
 
-use crate::keyspace::{LOGIN_FLAGS, NewKeyspace, Original, ServingPort, hash_password};
+use crate::keyspace::{LOGIN_FLAGS, LostCertificateError, NewKeyspace, Original, hash_password};
 use crate::keyspace_client::AdminTarget;
 
 /// The options that decide which clients a restored keyspace accepts.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct AccessOptions {
     /// Enables authentication if the backup has it disabled, with the password of the user root from this file
     #[arg(long, value_name = "FILE")]
@@ -91,13 +91,12 @@ impl RestorePolicy {
         {
             bail!("{error}, because the backup has authentication disabled. {LOGIN_FLAGS}");
         }
-        if !access.no_auth && !new.requires_login && !new.is_behind_own_ca(&all) {
+        // Another cluster may have the same name, so only the ID of the saved log shows that it is from this one.
+        if !access.no_auth && !new.requires_login && !new.is_behind_own_ca(&all) && listed.is_none() {
             let node: NodeStatus = admin.nodes().client().send(&calls::read_status())?;
-            let port = ServingPort {
-                cluster: &node.cluster,
-                accepts_any_client: node.accepts_any_client,
-            };
-            if let Err(error) = port.check_origin(&steps.file_summary().cluster) {
+            if let Err(error) = LostCertificateError::check(&steps.file_summary().cluster, node.accepts_any_client)
+                && !super::fetch_tombstone(&admin.nodes, name)?.ids.contains(&log)
+            {
                 bail!("{error}. {LOGIN_FLAGS}");
             }
         }

@@ -8,6 +8,7 @@ use anyhow::{Result, bail};
 use archive::Timestamp;
 use backup::RestoreSteps;
 use clap::Args;
+use client::admin::calls;
 use client::admin::import::ImportStepSender;
 use storage::machine::RecoveryCommand;
 
@@ -22,7 +23,7 @@ const CLOCK_START_SECONDS: u64 = 1_735_689_600;
 const MICROSECONDS_PER_REVISION: u128 = 10;
 
 /// The options for the revision of a restored store.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct RevisionBump {
     /// Keeps the backup's revision and history, for a copy that no client of the original will use [default: continues
     /// above all revisions that clients have seen, and compacts the history]
@@ -49,7 +50,7 @@ impl RevisionBump {
     }
 }
 
-/// Returns the bump for `steps` into the keyspace `name`: that of an earlier run, or else the one for the present time.
+/// Returns the bump for `steps` into the keyspace `name`: that of an earlier run, or one by the cluster's clock.
 pub(crate) fn resume_or_choose_bump(
     admin: &AdminTarget,
     name: &str,
@@ -60,7 +61,14 @@ pub(crate) fn resume_or_choose_bump(
     let info = ImportStepSender::new(name, &admin.client())?.read_info().ok();
     match info.and_then(|info| steps.find_bump(&info.copied?)) {
         Some(bump) => Ok(bump),
-        None => choose_bump(steps.file_summary().revision, recent, Timestamp::now()),
+        None => {
+            let time = admin.nodes().client().send(&calls::read_import_info())?.unix_millis;
+            choose_bump(
+                steps.file_summary().revision,
+                recent,
+                time.map_or_else(Timestamp::now, Timestamp),
+            )
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use client::admin::import::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, ret
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::placement::{allows, regions_of};
 use settings::keyspace::{DEFAULT, check_name};
+use status::NodeStatus;
 use status::capacity::{CapacityError, KEYSPACE_BYTES, LogCapacity};
 use storage::machine::{CopyProgress, CopyStep};
 
@@ -92,14 +93,15 @@ pub(crate) fn is_unwritten_restore(info: &ImportInfo, steps: &RestoreSteps) -> b
         && info.revision.abs_diff(import.revision) <= steps.inventory.leases.saturating_sub(leases)
 }
 
-/// U6: says that a restore leaves the access records as they are. This cluster may have the name and the CA of the saved
-/// one, and would then accept the certificates that were revoked there.
+/// U6: says that a restore leaves the access records as they are. This cluster may have the name and the CA of the
+/// saved one, and would then accept the certificates that were revoked there.
 fn report_access_records(steps: &RestoreSteps) {
     eprintln!(
-        "note: named admin tokens and revocations of node certificates are not restored. If this cluster has the name and \
-         the CA of the saved one, repeat every `synod member revoke`, including those after the backup"
+        "note: named admin tokens and revocations of node certificates are not restored. If this cluster has the name \
+         and the CA of the saved one, repeat every `synod member revoke`, including those after the backup"
     );
-    for node in &steps.omitted.revoked_nodes {
+    let records = steps.omitted.access.revoked_nodes.iter();
+    for (node, _) in records.filter(|(_, record)| record.covers_certificates()) {
         eprintln!("warning: the saved cluster had revoked certificates of node {node}: synod member revoke {node}");
     }
 }
@@ -112,7 +114,14 @@ pub(crate) fn send_restore(
     policy: &RestorePolicy,
 ) -> Result<()> {
     let mut sender = ImportStepSender::new(name, &admin.client())?;
-    if name == DEFAULT {
+    // `synod bootstrap --from` has dealt with those records (B16).
+    if name == DEFAULT
+        && !admin
+            .nodes()
+            .client()
+            .send::<NodeStatus>(&calls::read_status())?
+            .awaits_cluster_restore()
+    {
         report_access_records(steps);
     }
     // The log takes any new revision for a write. Without one, it decides, because this node may lag.

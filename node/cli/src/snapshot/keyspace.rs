@@ -6,11 +6,13 @@ use anyhow::{Context, Result, bail};
 use backup::{BackupSummary, OmittedSettings};
 use clap::{ArgGroup, Args};
 use client::admin::calls;
+use client::admin::import::ImportStepSender;
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::placement::describe_regions;
 use status::KeyspaceStatus;
 use storage::machine::{PlacementBackup, PlacementRule};
 
+use crate::create_cluster::ClusterRestore;
 use crate::keyspace::{KeyspaceSpec, Original, PlacementChoice, PlacementOptions};
 use crate::keyspace_client::AdminTarget;
 use crate::restore::{
@@ -36,9 +38,25 @@ pub(super) struct RestoreTarget {
     accept: Vec<RiskKind>,
     #[command(flatten)]
     admin: AdminTarget,
+    /// Whether a keyspace that an earlier run has restored counts as done, even if clients have written to it.
+    #[arg(skip)]
+    keeps_finished: bool,
 }
 
 impl RestoreTarget {
+    /// Returns the target for one keyspace of a lost cluster. The options for placements apply only if it had one.
+    pub(super) fn of_lost_cluster(restore: &ClusterRestore<'_>, was_placed: bool) -> RestoreTarget {
+        let placement = was_placed.then(|| restore.options.placement.clone());
+        RestoreTarget {
+            home: None,
+            placement: placement.unwrap_or_default(),
+            system: None,
+            accept: restore.options.accept.clone(),
+            admin: restore.admin.clone(),
+            keeps_finished: true,
+        }
+    }
+
     /// Restores `file` into the keyspace `name`. `stated` is the revision bump in the options, if they have one.
     pub(super) fn restore(
         &self,
@@ -59,6 +77,12 @@ impl RestoreTarget {
         let recent = running.map(|source| source.revision).or(is_own.then_some(served));
         let bump = stated.map_or_else(|| resume_or_choose_bump(&self.admin, name, &steps, recent), Ok)?;
         steps.set_bump(protect_revisions(name, served, revision, bump))?;
+        if self.keeps_finished && all.iter().any(|known| known.name == name && !known.restoring) {
+            let import = ImportStepSender::new(name, &self.admin.client())?.read_info()?.copied;
+            if import.is_some_and(|import| import.open && import.source == steps.source) {
+                return Ok(steps.into_summary());
+            }
+        }
 
         let (given, is_new) = (self.placement.choice(), all.iter().all(|known| known.name != name));
         let purged = tombstone.placement.as_ref();

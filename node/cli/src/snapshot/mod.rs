@@ -3,6 +3,7 @@
 mod all_keyspaces;
 mod bucket;
 mod client_port;
+mod cluster;
 mod convert;
 mod decrypted;
 mod download;
@@ -16,23 +17,24 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, bail};
-use archive::Timestamp;
 use backup::{BackupDirectory, BackupFileError, BackupSummary};
+use base::random::random_u64;
 use clap::{ArgGroup, Args, Subcommand};
-use settings::{Settings, SettingsLayers, permissions, restored};
+use settings::{Settings, SettingsLayers, permissions};
+use storage::ClusterIdentity;
 use storage::journal::Identity;
 
 use self::bucket::LocalCopy;
+pub(crate) use self::cluster::restore_cluster;
 use self::convert::ConvertArgs;
 use self::decrypted::with_plaintext;
 use self::keyspace::RestoreTarget;
-use self::node::{NodeRestore, parse_restore_time};
+use self::node::NodeRestore;
 use self::save::SaveArgs;
 use super::environment::environment;
 use super::start::path_as_str;
 use crate::backup_summary::print_summary;
 use crate::bucket_flags::BucketFlags;
-use crate::keyspace::ServingPort;
 use crate::output::exit_code;
 use crate::restore::{Access, AccessOptions, RevisionBump};
 
@@ -49,7 +51,7 @@ Examples:
   synod snapshot status monday.snap --identity backup.key -o json
   synod snapshot restore monday.snap --keyspace orders --home eu-west-1
   synod snapshot restore monday.snap --keyspace orders --regions eu-west-1,eu-central-1 --backup none
-  synod snapshot restore monday.snap --settings new.toml --data-dir /var/lib/synod-new --restore-time 2026-12-26T10:15:00Z
+  synod snapshot restore monday.snap --settings single.toml --data-dir /var/lib/synod-new
   synod snapshot convert etcd.db orders.snap
   synod snapshot convert monday.snap monday.db --to etcd
 
@@ -64,9 +66,8 @@ client CA and regions of its original, or `restore` names the flags that decide.
 With --keyspace, `restore` writes into a running cluster. The keyspace must be missing or empty, and rejects clients \
 until the restore is complete. If the command is interrupted, run it again.
 
-With --settings, `restore` prepares one node of a new cluster, which needs a new name and new certificates. Use the \
-same file, flags and --restore-time for every node, and then start the nodes without --bootstrap. Nodes that were \
-restored differently reject each other.
+To replace a lost cluster, use `synod bootstrap --from`. With --settings, `restore` instead writes the data directory of \
+a new cluster with one node, which needs a new name. That accepts values of any size.
 
 Exit codes: 0 success; 1 a keyspace was not saved, the file is damaged, or the restore failed.")]
 pub(super) struct Arguments {
@@ -80,7 +81,7 @@ enum Command {
     Save(Box<SaveArgs>),
     /// Verifies a backup file and prints a summary
     Status(StatusArgs),
-    /// Restores a keyspace in a running cluster, or creates the data directory of one node of a new cluster
+    /// Restores a keyspace in a running cluster, or creates the data directory of a new cluster with one node
     Restore(Box<RestoreArgs>),
     /// Converts an etcd backup to a Synod snapshot, or the reverse
     Convert(ConvertArgs),
@@ -100,12 +101,12 @@ struct StatusArgs {
     .multiple(true)
     .conflicts_with("settings"))]
 struct RestoreArgs {
-    /// A snapshot or an etcd backup. With --keyspace it may be a directory of backups, in which case the newest is used
+    /// A snapshot or an etcd backup. It may be a directory of backups, in which case the newest is used
     file: PathBuf,
     /// The keyspace of a running cluster to restore into; created if missing
     #[arg(long, value_name = "NAME", conflicts_with_all = ["settings", "data_dir", "node"])]
     keyspace: Option<String>,
-    /// The settings of the node in the new cluster
+    /// The settings of the only node of a new cluster
     #[arg(long, value_name = "FILE", required_unless_present = "keyspace")]
     settings: Option<PathBuf>,
     /// The node's data directory, which must be missing or empty [default: from the settings]
@@ -114,10 +115,6 @@ struct RestoreArgs {
     /// The member to restore, by number or name [default: from the settings]
     #[arg(long)]
     node: Option<String>,
-    /// The present time, from which the new revision follows. Several nodes need it, and all the same value
-    #[arg(long, value_name = "TIME", value_parser = parse_restore_time)]
-    #[arg(conflicts_with_all = ["keyspace", "keep_revisions", "bump_revision", "mark_compacted"])]
-    restore_time: Option<Timestamp>,
     #[command(flatten)]
     bump: RevisionBump,
     #[command(flatten)]
@@ -208,38 +205,34 @@ fn restore_node(args: &RestoreArgs, settings: &Path, stated: Option<u64>, access
             layers = layers.with_flag(key, value);
         }
     }
-    let settings = Settings::resolve(&layers)?;
-    let member = settings
-        .genesis
-        .member(settings.node)
-        .with_context(|| format!("node {} is not among the members of the settings", settings.node))?;
-    let identity = |first| Identity {
+    let mut settings = Settings::resolve(&layers)?;
+    settings.identity = Some(ClusterIdentity::new(random_u64(), None));
+    let [member] = settings.genesis.members() else {
+        bail!(
+            "the settings have several members. Start them with empty disks, and run: synod bootstrap --from {}",
+            base::shell::quote(&args.file)
+        );
+    };
+    let identity = Identity {
         cluster: settings.cluster.clone(),
-        cluster_id: restored::cluster_id(&settings.cluster, first),
+        cluster_id: settings.cluster_id(),
         node: member.node,
         incarnation: member.incarnation,
     };
     permissions::restrict(&settings.data_dir);
-    if bucket::parse_url(&args.file)?.is_some_and(|url| bucket::is_directory(&url)) {
-        bail!("give the URL of one backup that ends with .snap, so that every node is restored from the same one");
-    }
     let options = NodeRestore {
-        members: settings.genesis.members(),
+        member,
         stated,
-        time: args.restore_time,
         access,
-        port: ServingPort {
-            cluster: &settings.cluster,
-            accepts_any_client: settings.accepts_any_client(),
-        },
+        accepts_any_client: settings.accepts_any_client(),
         all_nodes: args.target.placement.choice().regions.is_some(),
     };
-    let summary = read_backup(&args.file, &args.bucket, |file| {
+    let summary = read_backup(&resolve_backup(&args.file)?, &args.bucket, |file| {
         backup::restore(
             file,
             &settings,
             |saved, omitted, requires_login| options.decide(saved, omitted, requires_login),
-            identity,
+            &identity,
         )
     })?;
     eprintln!(

@@ -58,7 +58,7 @@ fn before_recovery(survey: &Survey<'_>, verdict: &Verdict) -> Option<Finding> {
 fn recovery(survey: &Survey<'_>, verdict: &Verdict) -> Option<Finding> {
     let advice = verdict.recovery_advice.as_ref()?;
     if warns_of_split_brain(advice) {
-        return Some(Finding::new(Level::Bad, "Both sides of a recovery run.", advice));
+        return Some(Finding::new(Level::Bad, "The cluster has a split brain.", advice));
     }
     if !suggests_recovery(advice) {
         return Some(Finding::warning("A recovery is not complete.", advice));

@@ -56,13 +56,19 @@ pub(crate) fn read_info(log: &AdminState) -> Result<ImportInfo, ImportError> {
     let is_restored = copied
         .as_ref()
         .is_some_and(|copied| copied.open && copied.mirror.is_none());
+    let status = log.requests.status();
     Ok(ImportInfo {
+        unix_millis: Some(archive::Timestamp::now().0),
         revision: reader.revision().0,
         leases: is_restored.then(|| reader.count_leases()).transpose()?,
-        max_request_bytes: log.largest_request,
+        max_request_bytes: if status.awaits_cluster_restore() {
+            settings::Limits::MAX_REQUEST_BYTES
+        } else {
+            log.largest_request
+        },
         copied,
         callers: log.callers.addresses(),
-        capacity: LogCapacity::of(&log.requests.status()),
+        capacity: LogCapacity::of(&status),
     })
 }
 

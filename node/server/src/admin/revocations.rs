@@ -4,9 +4,13 @@ use std::time::Duration;
 
 use admin_api::revocations::{RevocationRequest, RevokedNode};
 use base::clock::unix_time;
-use control::node_access::{ALL_CERTIFICATES, Revocation, RevocationError, check_revocation};
+use control::join::ClusterIdentity;
+use control::node_access::{
+    ALL_CERTIFICATES, Revocation, RevocationError, check_revocation, implied_record, with_implied_records,
+};
 use control::view::DEFAULT_KEYSPACE;
 use engine::requests::RequestError;
+use quorum::NodeId;
 use storage::machine::reply::Reply;
 use storage::machine::{AccessCommand, AccessRecords, NodeRevocation};
 use transport::Transport;
@@ -27,6 +31,10 @@ pub(crate) enum RevocationRequestError {
         AccessRecords::MAX_REVOKED_NODES
     )]
     TooMany,
+    #[error("node {0} is not connected")]
+    NotConnected(NodeId),
+    #[error("node {0} still uses a certificate from before its removal or revocation: renew that (synod certs renew)")]
+    Outdated(NodeId),
     #[error("{0}. Repeat the command, or try another node (--endpoints)")]
     Request(#[from] RequestError),
 }
@@ -51,7 +59,18 @@ impl RevocationAdmin {
     }
 
     /// Executes a request, and repeats it once if its change lock is lost.
-    pub(crate) async fn execute(&self, request: RevocationRequest) -> Result<(), RevocationRequestError> {
+    pub(crate) async fn execute(&self, mut request: RevocationRequest) -> Result<(), RevocationRequestError> {
+        if let RevocationRequest::RevokeOlder { node, issued_since } = request {
+            let in_use = self.transport.certificate_of(node).map(|used| used.issued_at);
+            if Some(in_use.ok_or(RevocationRequestError::NotConnected(node))?) < issued_since {
+                return Err(RevocationRequestError::Outdated(node));
+            }
+            request = RevocationRequest::Revoke {
+                node,
+                issued_before: in_use,
+                force: false,
+            };
+        }
         match self.execute_once(request).await {
             Err(RevocationRequestError::Request(RequestError::ChangeLockLost)) => self.execute_once(request).await,
             result => result,
@@ -63,12 +82,13 @@ impl RevocationAdmin {
         // Neither the members nor the revocations may change between the check and the proposal.
         let untrusted = match request {
             RevocationRequest::Revoke { node, .. } => Some(node),
-            RevocationRequest::Allow { .. } => None,
+            RevocationRequest::Allow { .. } | RevocationRequest::RevokeOlder { .. } => None,
         };
         let lock = change_lock::acquire_despite(&self.logs, DEFAULT_KEYSPACE, untrusted).await?;
         default.read_barrier(LEADER_TIMEOUT).await?;
         let records = self.logs.state.access().ok_or(RequestError::StateIncomplete)?;
-        let Some(command) = plan(request, &records, unix_time().as_secs().cast_signed()) else {
+        let now = unix_time().as_secs().cast_signed();
+        let Some(command) = plan_in(self.logs.caller.identity, request, &records, now) else {
             return Ok(());
         };
         if let RevocationRequest::Revoke {
@@ -96,6 +116,23 @@ impl RevocationAdmin {
     }
 }
 
+/// Like [`plan`]. B16: after a restore, a node without a record counts as removed, so an allowed one keeps a record.
+fn plan_in(
+    identity: Option<ClusterIdentity>,
+    mut request: RevocationRequest,
+    records: &AccessRecords,
+    now: i64,
+) -> Option<AccessCommand> {
+    let RevocationRequest::Allow { node, issued_since } = &mut request else {
+        return plan(request, records, now);
+    };
+    if implied_record(identity).is_some() {
+        issued_since.get_or_insert(NodeRevocation::NO_CERTIFICATES);
+    }
+    let records = with_implied_records(records, identity, [*node]);
+    plan(request, &records, now)
+}
+
 /// Returns the command for a request, or `None` if the request would change nothing.
 fn plan(request: RevocationRequest, records: &AccessRecords, now: i64) -> Option<AccessCommand> {
     let set = |node, revoked_at, issued_before| AccessCommand::RevokeNode {
@@ -117,6 +154,7 @@ fn plan(request: RevocationRequest, records: &AccessRecords, now: i64) -> Option
                 .is_none_or(|present| present.issued_before < limit)
                 .then(|| set(node, now, limit))
         }
+        RevocationRequest::RevokeOlder { .. } => unreachable!("`execute` replaces {request:?}"),
         RevocationRequest::Allow { node, issued_since } => {
             let present = records.revoked_nodes.get(&node)?;
             match issued_since {
@@ -131,8 +169,6 @@ fn plan(request: RevocationRequest, records: &AccessRecords, now: i64) -> Option
 
 #[cfg(test)]
 mod tests {
-    use quorum::NodeId;
-
     use super::*;
 
     #[test]

@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 use transport::PeerAddress;
 
-use super::{PrepareError, Preparer};
+use super::{Preparation, PrepareError, Preparer};
 use crate::calls::{self, CallClient, CallError};
 
 /// How long a running request may delay the start of the node.
@@ -56,16 +56,21 @@ impl Coordinator {
         }
     }
 
-    /// Returns once all initial members are prepared.
-    pub(crate) async fn prepare_all(&self) -> Result<(), BootstrapError> {
+    /// Returns this node's ticket once all initial members are prepared. A dry run checks only this node, which asks
+    /// the others whether they have data.
+    pub(crate) async fn prepare_all(&self, preparation: Preparation) -> Result<String, BootstrapError> {
         let _running = self.running.lock().await;
-        self.own.prepare().await.map_err(BootstrapError::Own)?;
+        let (is_dry_run, call) = (preparation.is_dry_run, calls::PrepareDisk(preparation.restore));
+        let ticket = self.own.prepare(preparation).await.map_err(BootstrapError::Own)?;
+        if is_dry_run {
+            return Ok(ticket);
+        }
 
-        let responses = self.caller.call_all(&self.peers, calls::PrepareDisk).join_all().await;
+        let responses = self.caller.call_all(&self.peers, call).join_all().await;
         let errors = responses
             .into_iter()
             .filter_map(|(peer, response)| Some(BootstrapError::Peer(peer.node, response.err()?)));
-        errors.min_by_key(BootstrapError::is_retryable).map_or(Ok(()), Err)
+        errors.min_by_key(BootstrapError::is_retryable).map_or(Ok(ticket), Err)
     }
 
     /// Lets a running request end before the admin port closes.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use control::join::ClusterIdentity;
 use quorum::{Incarnation, Member, NodeId};
 use settings::Settings;
 use status::NodeStatus;
@@ -34,6 +35,8 @@ pub(crate) enum CallError {
     Never(String),
     #[error("it has been removed from the cluster")]
     Removed,
+    #[error("it belongs to another cluster with the same name")]
+    OtherCluster,
     /// The response belongs to another call.
     #[error("unexpected response")]
     Unexpected,
@@ -50,9 +53,12 @@ impl CallError {
         }
     }
 
-    /// Returns whether the callee has sent a valid response, although not the requested one.
+    /// Returns whether a node of this cluster has sent a valid response, although not the requested one.
     pub(crate) fn is_response(&self) -> bool {
-        !matches!(self, Self::Connection(_) | Self::Timeout | Self::Invalid(_))
+        !matches!(
+            self,
+            Self::Connection(_) | Self::Timeout | Self::Invalid(_) | Self::OtherCluster
+        )
     }
 
     /// Returns whether the callee runs, but serves neither calls nor administrators yet.
@@ -72,6 +78,8 @@ pub(crate) struct CallClient {
     /// `None` while the node has no identity.
     pub(crate) incarnation: Option<Incarnation>,
     transport: Transport,
+    /// The identity of this node's cluster, if it has one.
+    pub(crate) identity: Option<ClusterIdentity>,
     /// Addresses to dial instead of those in the configuration.
     dial: BTreeMap<NodeId, String>,
 }
@@ -82,6 +90,7 @@ impl CallClient {
             me: settings.node,
             incarnation: settings.member().map(|member| member.incarnation),
             transport,
+            identity: settings.identity,
             dial: settings.dial.clone(),
         }
     }
@@ -197,10 +206,13 @@ impl CallClient {
             (0, _) | (_, CallRequest::Recovery(_)) => request,
             (generation, _) => CallRequest::InGeneration(generation, Box::new(request)),
         };
-        let request = serde_json::to_vec(&request)?;
+        let request = serde_json::to_vec(&request.in_cluster(self.identity))?;
 
         match timeout(limit, self.transport.call(peer, path, &request)).await {
-            Ok(Ok(response)) => Ok(serde_json::from_slice(&response)?),
+            Ok(Ok(response)) => match serde_json::from_slice(&response)? {
+                CallResponse::OtherCluster => Err(CallError::OtherCluster),
+                response => Ok(response),
+            },
             Ok(Err(error)) => Err(CallError::Connection(error.into())),
             Err(_elapsed) => Err(CallError::Timeout),
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use control::join::{ClusterIdentity, IdentityVote};
 use quorum::{Epoch, Incarnation, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 use storage::machine::AdminRole;
@@ -80,9 +81,21 @@ pub(crate) struct VoteQuery {
     pub(crate) checked: Epoch,
 }
 
+/// The response to the call [`Agree`](super::Agree).
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum IdentityReply {
+    /// The responder's disk is empty.
+    Vote(IdentityVote),
+    /// The responder has data of the cluster with this identity.
+    Started(Option<ClusterIdentity>),
+}
+
 /// The content of a join document.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct JoinGrant {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) identity: Option<ClusterIdentity>,
     /// The first configuration of the log.
     pub(crate) genesis: Proposal,
     /// The configuration that has made the caller a member.

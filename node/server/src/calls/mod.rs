@@ -22,7 +22,9 @@ use std::time::Duration;
 
 use archiver::{RelayRequest, RelayResponse};
 use control::comparison::StateReport;
-use control::join::{StartReport, VoteReport};
+use control::join::{
+    ClusterIdentity, ClusterRestore, IdentityRequest, StartReport, VoteReport, is_call_of_own_cluster,
+};
 use control::node_access::{CallKind, TokenReport};
 use control::replicas::PurgeQuery;
 use control::serving::ServingReport;
@@ -38,8 +40,8 @@ use announcements::LockReport;
 pub(crate) use client::{CallClient, CallError};
 pub(crate) use fan_out::ask_replicas;
 pub(crate) use messages::{
-    AddressTest, ForwardedChange, ForwardedToken, ForwardedTransfer, JoinGrant, KeyspaceVoters, ServingQuery,
-    TokenQuery, VoteQuery,
+    AddressTest, ForwardedChange, ForwardedToken, ForwardedTransfer, IdentityReply, JoinGrant, KeyspaceVoters,
+    ServingQuery, TokenQuery, VoteQuery,
 };
 use overviews::{KeyspacesOverview, NodeOverview};
 use recovery_messages::{RecoveryCall, RecoveryReply};
@@ -78,6 +80,8 @@ macro_rules! define_calls {
             $($name $(($request_type))?,)*
             /// R14: any other request of a node that knows a recovery, with the ID of the last one.
             InGeneration(u64, Box<CallRequest>),
+            /// A17: any other request of a node whose cluster has an identity, with the cluster ID.
+            InCluster(u64, Box<CallRequest>),
         }
 
         impl CallRequest {
@@ -87,7 +91,7 @@ macro_rules! define_calls {
                 use CallKind::{Change, OwnMembership, Status};
                 match self {
                     $(Self::$name $(($request))? => $kind,)*
-                    Self::InGeneration(_, request) => request.kind(),
+                    Self::InGeneration(_, request) | Self::InCluster(_, request) => request.kind(),
                 }
             }
         }
@@ -129,7 +133,11 @@ define_calls! {
         kind: OwnMembership, timeout: MAX_TIMEOUT;
 
     /// Asks a node with an empty disk to prepare it (A15). Sent by the initial member that an administrator has asked.
-    PrepareDisk -> DiskPrepared,
+    PrepareDisk(restore: Option<ClusterRestore>) -> DiskPrepared,
+        kind: OwnMembership, timeout: Duration::from_secs(15);
+
+    /// A step of the agreement on the cluster's identity (A16). Sent by an initial member with an empty disk.
+    Agree(request: IdentityRequest) -> Identity(reply: IdentityReply),
         kind: OwnMembership, timeout: Duration::from_secs(15);
 
     /// Requests a new identity. Fields other than the number, name and region are used only if the node is not a member
@@ -239,6 +247,37 @@ define_calls! {
 }
 
 impl CallRequest {
+    /// Returns whether the request is served without a cluster ID: a node with an empty disk knows none, and a
+    /// recovery's record names its own.
+    fn is_open(&self) -> bool {
+        matches!(
+            self,
+            Self::HasRun
+                | Self::ReportDisk
+                | Self::PrepareDisk(_)
+                | Self::Agree(_)
+                | Self::Admit(_)
+                | Self::Recovery(RecoveryCall::Record)
+        )
+    }
+
+    /// Returns the request as a node of the cluster with this identity sends it.
+    fn in_cluster(self, own: Option<ClusterIdentity>) -> CallRequest {
+        match own {
+            Some(own) if !self.is_open() => Self::InCluster(own.id, Box::new(self)),
+            _ => self,
+        }
+    }
+
+    /// A17: returns the request if a node of the cluster with this identity may serve it.
+    pub(crate) fn for_cluster(self, own: Option<ClusterIdentity>) -> Option<CallRequest> {
+        let (stated, request) = match self {
+            Self::InCluster(id, request) => (Some(id), *request),
+            request => (None, request),
+        };
+        is_call_of_own_cluster(own, stated, request.is_open()).then_some(request)
+    }
+
     /// R14: returns the request if a node of this generation may serve it. A node with an empty disk has no generation.
     pub(crate) fn for_generation(self, own: u64) -> Option<CallRequest> {
         match self {
@@ -258,6 +297,10 @@ pub(crate) enum CallResponse {
     EmptyDisk(bool),
     /// The responder's disk is prepared.
     DiskPrepared,
+    /// The responder's part in the agreement on the cluster's identity.
+    Identity(IdentityReply),
+    /// The responder belongs to another cluster with the same name.
+    OtherCluster,
     /// The caller has a new identity.
     Admitted(Box<JoinGrant>),
     /// The responder admits no node, because it has been removed from the cluster.

@@ -49,7 +49,11 @@ fn calls_about_membership_keep_their_json() {
 
     check(HasRun, json!("has_run"), json!({"has_run": true}));
     check(ReportDisk, json!("report_disk"), json!({"empty_disk": true}));
-    check(PrepareDisk, json!("prepare_disk"), json!("disk_prepared"));
+    // Builds that draw no identity cannot decode this call, so they never create a cluster together with this one.
+    check_with(PrepareDisk, json!({"prepare_disk": {"source": 7}}), json!("disk_prepared"));
+    let ballot = json!([1, 2]);
+    let vote = json!({"restore": null, "promised": ballot, "accepted": [ballot, {"id": 7}], "chosen": null});
+    check_with(Agree, json!({"agree": {"accept": [ballot, {"id": 7}]}}), json!({"identity": {"vote": vote}}));
     check_with(Admit, json!({"admit": member()}), json!({"admitted": grant}));
     check_with(IsSuperseded, json!({"is_superseded": 2}), json!({"is_superseded": false}));
     check_with(HasStarted, json!({"has_started": 2}), json!({"has_started": "not_started"}));

@@ -21,6 +21,7 @@ use crate::calls::reports::{TlsReports, ZoneReports};
 use crate::calls::{self, Call, CallClient, ask_replicas};
 use crate::foreign_recoveries::ForeignRecoveries;
 use crate::links::to_reports;
+use crate::namesakes::Namesakes;
 
 /// The timeout for all rounds of calls together.
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -50,6 +51,7 @@ pub(crate) struct Observer {
     pub(crate) fenced: tokio::sync::watch::Sender<FencedReports>,
     /// The recoveries that this node ignores.
     foreign: ForeignRecoveries,
+    namesakes: Namesakes,
     fetched: tokio::sync::Mutex<Option<(Instant, RemoteLogs)>>,
     tolerances: Mutex<ToleranceCache>,
 }
@@ -146,7 +148,7 @@ impl AdminState {
 
     async fn judge(&self, observation: Observation) -> Result<Verdict, NoVerdictError> {
         let observer = self.others.as_ref().ok_or(NoVerdictError)?.observer.clone();
-        let split_brain = observer.foreign.warning(Instant::now());
+        let split_brain = (observer.foreign.warning(Instant::now())).or_else(|| observer.namesakes.warning());
         // The first analysis of a large quorum system is slow.
         let judged = tokio::task::spawn_blocking(move || {
             let mut tolerances = observer.tolerances.lock();
@@ -164,12 +166,14 @@ impl Observer {
         zone_reports: ZoneReports,
         tls_reports: TlsReports,
         foreign: ForeignRecoveries,
+        namesakes: Namesakes,
     ) -> Arc<Observer> {
         Arc::new(Observer {
             caller: Some(caller),
             zone_reports,
             tls_reports,
             foreign,
+            namesakes,
             ..Observer::default()
         })
     }

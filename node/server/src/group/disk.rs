@@ -58,7 +58,7 @@ pub(crate) fn open(
             if found == DirectoryStatus::HalfMade {
                 info!(dir = %dir.display(), "creation of the data directory was interrupted, recreating it");
             }
-            Store::create(dir, &identity).map_err(during("cannot create the data directory"))?;
+            create(settings, &identity).map_err(during("cannot create the data directory"))?;
         }
         (DirectoryStatus::Nothing | DirectoryStatus::Strangers, false) => {
             return Err(FatalError(format!(
@@ -97,6 +97,24 @@ pub(crate) fn open(
         warn!("{remark}");
     }
     Ok(store)
+}
+
+/// Creates the store. An initial member records the cluster's identity first, because nothing else has all of it.
+fn create(settings: &Settings, identity: &Identity) -> Result<(), StoreError> {
+    let dir = &settings.data_dir;
+    if settings.keyspace.is_some() || settings.introduced.is_some() {
+        return Store::create(dir, identity);
+    }
+
+    let save = |_: &Path| settings.save_initial_configuration().map_err(|error| error.to_string());
+    let created = Store::create_with(dir, identity, save);
+    if created.is_err() && matches!(dir.join("journal").try_exists(), Ok(false)) {
+        // Otherwise the directory would look as if it had lost its journal.
+        for name in [settings::FOUNDED.to_owned(), format!("{}.new", settings::FOUNDED)] {
+            let _ = std::fs::remove_file(dir.join(name));
+        }
+    }
+    created
 }
 
 /// Returns what a data directory contains.

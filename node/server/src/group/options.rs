@@ -4,8 +4,8 @@ use base::clock::unix_time;
 use engine::memory::QueueLimits;
 use paxos::{MemberId, Options};
 use quorum::succession::base_reluctance;
-use settings::Settings;
 use settings::restored::RESTORE_EPOCH;
+use settings::{Limits, Settings};
 use status::NodeStatus;
 use storage::journal::Identity;
 
@@ -47,6 +47,12 @@ pub(super) fn options(settings: &Settings, me: MemberId, boot: u64, home: &str, 
         lending: super::local_reads::options(settings),
         hand_back: settings.failback_delay,
         max_batch_bytes: limits.largest_batch(),
+        // A backup may have values from a cluster with higher limits.
+        max_single_command_bytes: if is_restored(settings) {
+            Limits::MAX_COMMAND_BYTES
+        } else {
+            0
+        },
         max_inflight_bytes: queues.in_flight,
         batch_interval: timing.batch_interval,
         eager_slots: limits.eager_slots,
@@ -64,12 +70,21 @@ pub(super) fn options(settings: &Settings, me: MemberId, boot: u64, home: &str, 
     }
 }
 
+fn is_restored(settings: &Settings) -> bool {
+    settings.identity.is_some_and(|identity| identity.restore.is_some())
+}
+
 /// Returns the fields of the status that never change.
 pub(super) fn fixed_status(settings: &Settings) -> NodeStatus {
     let member = settings.member();
     NodeStatus {
         genesis: Some(settings.genesis.proposal().clone()),
-        restoring: settings.keyspace.is_some() && settings.genesis.epoch() == RESTORE_EPOCH,
+        identity: settings.identity,
+        // B5, B15
+        restoring: match settings.keyspace {
+            Some(_) => settings.genesis.epoch() == RESTORE_EPOCH,
+            None => is_restored(settings),
+        },
         cluster: settings.cluster.clone(),
         cluster_id: settings.cluster_id().0,
         node: settings.node,

@@ -4,13 +4,16 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use admin_api::FailureBody;
-use admin_api::bootstrap::{BootstrapResponse, PATH};
+use admin_api::bootstrap::{BootstrapRequest, BootstrapResponse, PATH};
+use axum::body::Bytes;
 use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Extension, Json, Router};
 use base::audit::{Actor, Event, Outcome};
+use base::clock::unix_time;
+use control::join::ClusterRestore;
 use settings::{PeerCertificateFiles, Settings};
 use storage::machine::AdminRole;
 
@@ -18,14 +21,17 @@ use super::admin_auth::{self, Credentials};
 use super::audit::AuditEntry;
 use super::authorization::deny;
 use super::refusal;
-use crate::bootstrap::{BootstrapError, Coordinator};
+use crate::bootstrap::{BootstrapError, Coordinator, Preparation};
 
 pub(crate) const ACTION: &str = "cluster.bootstrap";
 
 /// Responds at a node that has data.
 pub(super) async fn report_existing(Extension(audit): Extension<AuditEntry>) -> Json<BootstrapResponse> {
     audit.reason("the cluster exists, and nothing has changed");
-    Json(BootstrapResponse { created: false })
+    Json(BootstrapResponse {
+        created: false,
+        ticket: None,
+    })
 }
 
 /// Returns the routes of a node without data.
@@ -35,14 +41,36 @@ pub(crate) fn routes(settings: &Settings, coordinator: Coordinator) -> Router {
         settings.admin_token_file.clone(),
         settings.certificates.clone(),
     );
-    Router::new().route(PATH, post(create)).with_state(state)
+    let route = post(create).layer(Extension(ClusterName(settings.cluster.clone())));
+    Router::new().route(PATH, route).with_state(state)
+}
+
+#[derive(Clone)]
+struct ClusterName(String);
+
+fn parse_request(body: &[u8], ClusterName(name): &ClusterName) -> serde_json::Result<Preparation> {
+    let request = match body {
+        [] => BootstrapRequest::default(),
+        body => serde_json::from_slice(body)?,
+    };
+    let restore = request.restore.map(|saved| ClusterRestore {
+        source: saved.source,
+        replaced_at: (saved.cluster == *name).then(|| unix_time().as_secs().cast_signed()),
+    });
+    Ok(Preparation {
+        is_dry_run: request.dry_run,
+        ticket: request.ticket,
+        restore,
+    })
 }
 
 /// Authorizes, executes and audits the request.
 async fn create(
     State((coordinator, token_file, certificates)): State<(Coordinator, Option<PathBuf>, PeerCertificateFiles)>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    Extension(name): Extension<ClusterName>,
     headers: HeaderMap,
+    body: Bytes,
 ) -> Response {
     let credentials = Credentials::of(peer.ip(), &headers);
     let begin_audit = |actor| AuditEntry::new(Event::new(ACTION, &actor));
@@ -56,9 +84,21 @@ async fn create(
         return deny(&audit, error);
     }
 
-    let Err(error) = coordinator.prepare_all().await else {
-        audit.record(Outcome::Succeeded);
-        return Json(BootstrapResponse { created: true }).into_response();
+    let preparation = match parse_request(&body, &name) {
+        Ok(preparation) => preparation,
+        Err(error) => return refusal(StatusCode::BAD_REQUEST, &error),
+    };
+    let created = !preparation.is_dry_run;
+    let error = match coordinator.prepare_all(preparation).await {
+        Ok(ticket) => {
+            if !created {
+                audit.skip();
+            }
+            audit.record(Outcome::Succeeded);
+            let ticket = (!created).then_some(ticket);
+            return Json(BootstrapResponse { created, ticket }).into_response();
+        }
+        Err(error) => error,
     };
     audit.reason(&error);
     let code = if error.is_retryable() {

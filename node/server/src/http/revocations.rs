@@ -38,6 +38,7 @@ async fn change(
             audit.detail("force", force);
             (node, "issued_before", issued_before)
         }
+        RevocationRequest::RevokeOlder { node, issued_since } => (node, "issued_since", issued_since),
         RevocationRequest::Allow { node, issued_since } => {
             audit.action("member.allow");
             (node, "issued_since", issued_since)
@@ -54,7 +55,9 @@ async fn change(
 impl IntoResponse for RevocationRequestError {
     fn into_response(self) -> Response {
         let (code, outcome) = match self {
-            Self::Refused(_) | Self::TooMany => (StatusCode::CONFLICT, FailureOutcome::Refused),
+            Self::Refused(_) | Self::TooMany | Self::NotConnected(_) | Self::Outdated(_) => {
+                (StatusCode::CONFLICT, FailureOutcome::Refused)
+            }
             Self::Request(cause) if cause.is_outcome_unknown() => {
                 (StatusCode::GATEWAY_TIMEOUT, FailureOutcome::Unknown)
             }

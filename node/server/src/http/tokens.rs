@@ -75,7 +75,7 @@ async fn replace(
     match token_replacement::replace(&default, Replacement { old, new }, &actor).await {
         Ok(status) => Json(status).into_response(),
         Err(TokenChangeError::Request(cause)) if cause.is_outcome_unknown() => {
-            audit.reason(&cause);
+            audit.reason(cause);
             (
                 StatusCode::SERVICE_UNAVAILABLE,
                 Json(FailureBody::unknown(&cause, true)),

@@ -118,7 +118,7 @@ pub(crate) fn wait_if_fenced(settings: &mut Settings) -> Result<bool, FatalError
     let trusted = BTreeSet::from_iter(record.survivors.iter().copied().chain(sender));
     let readmission = with_transport(settings, async |transport, waiting| {
         waiting.report_fenced(reason);
-        serve_calls(transport, settings.node, &record, &trusted).await
+        serve_calls(transport, settings, &record, &trusted).await
     })?;
     let checked = |proposal| Configuration::new(proposal).map_err(during("invalid request from a peer"));
     (settings.genesis, settings.introduced) = (checked(readmission.genesis)?, Some(checked(readmission.introduced)?));
@@ -164,16 +164,17 @@ fn prepare_empty_store(settings: &Settings, record: &RecoveryRecord) -> io::Resu
 /// Tells callers that this node is fenced, until one of the `trusted` nodes readmits it.
 async fn serve_calls(
     transport: &Transport,
-    me: NodeId,
+    settings: &Settings,
     record: &RecoveryRecord,
     trusted: &BTreeSet<NodeId>,
 ) -> Result<Readmission, FatalError> {
-    let mut calls = transport.accept_calls();
+    let (me, mut calls) = (settings.node, transport.accept_calls());
     while let Some(call) = calls.recv().await {
         let is_trusted = trusted.contains(&call.from.identity.node);
-        let (response, readmission) = match serde_json::from_slice(&call.request) {
-            Ok(CallRequest::Recovery(RecoveryCall::Record)) => (CallResponse::Recovery(RecoveryReply::Fenced), None),
-            Ok(CallRequest::Recovery(RecoveryCall::FenceStatus)) => {
+        let request = serde_json::from_slice::<CallRequest>(&call.request);
+        let (response, readmission) = match request.ok().and_then(|request| request.for_cluster(settings.identity)) {
+            Some(CallRequest::Recovery(RecoveryCall::Record)) => (CallResponse::Recovery(RecoveryReply::Fenced), None),
+            Some(CallRequest::Recovery(RecoveryCall::FenceStatus)) => {
                 let status = FenceStatus {
                     recovery: record.id(),
                     trusted: trusted.clone(),
@@ -181,7 +182,7 @@ async fn serve_calls(
                 };
                 (CallResponse::Recovery(RecoveryReply::FenceStatus(status)), None)
             }
-            Ok(CallRequest::Recovery(RecoveryCall::Readmit(readmission)))
+            Some(CallRequest::Recovery(RecoveryCall::Readmit(readmission)))
                 if is_trusted && readmission.record.cluster_id == record.cluster_id =>
             {
                 (CallResponse::Recovery(RecoveryReply::Done), Some(readmission))

@@ -13,13 +13,10 @@ use std::slice;
 use std::time::Duration;
 
 use quorum::{Configuration, NodeId, Voters};
-use settings::Settings;
-use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::{info, warn};
-use transport::IncomingCall;
 
-use crate::calls::{self, CallClient, CallRequest, CallResponse};
+use crate::calls::{self, CallClient};
 use crate::seeds::Seeds;
 use crate::waiting::WaitingPage;
 
@@ -28,33 +25,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 const PEER_ADVICE: &str = "start them, and let UDP reach their peer ports";
 
-/// Waits until it is known whether this node has run before, and answers `calls` meanwhile.
+/// Waits until it is known whether this node has run before.
 pub(super) async fn has_run_before(
-    settings: &Settings,
-    caller: &CallClient,
-    seeds: &mut Seeds,
-    calls: mpsc::Receiver<IncomingCall>,
-    waiting: &WaitingPage,
-) -> bool {
-    tokio::select! {
-        has_run = poll_until_known(&settings.genesis, settings.node, caller, seeds, waiting) => has_run,
-        never = respond_has_not_run(calls) => match never {},
-    }
-}
-
-/// Tells other initial members that this node has no record of them, which is true because its disk is empty.
-async fn respond_has_not_run(mut calls: mpsc::Receiver<IncomingCall>) -> std::convert::Infallible {
-    while let Some(call) = calls.recv().await {
-        let answer = match serde_json::from_slice(&call.request) {
-            Ok(CallRequest::HasRun) => CallResponse::HasRun(false),
-            _ => CallResponse::Later(calls::WAITING_TO_BOOTSTRAP.to_owned()),
-        };
-        let _ = (call.response).send(serde_json::to_vec(&answer).expect("a response always serializes"));
-    }
-    std::future::pending().await
-}
-
-async fn poll_until_known(
     genesis: &Configuration,
     me: NodeId,
     caller: &CallClient,

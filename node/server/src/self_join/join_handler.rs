@@ -6,7 +6,7 @@ use std::time::Duration;
 use base::audit::{Actor, Event, Outcome};
 use base::clock::Clock;
 use control::join::{self, Admission, JoinError, JoinRequest, MemberHistory};
-use control::node_access::{RejoinError, check_rejoin};
+use control::node_access::{RejoinError, check_rejoin, with_implied_records};
 use control::permits::may_hold;
 use control::view::ClusterView;
 use engine::requests::RequestError;
@@ -125,7 +125,7 @@ impl JoinHandler {
         }
     }
 
-    /// U8, U12: returns the reason why the holder of `certificate` may not join. This node may have lagged when it
+    /// U8, U12, B16: returns the reason why the holder of `certificate` may not join. This node may have lagged when it
     /// accepted the connection. The `view` has made it catch up.
     fn find_denial(
         &self,
@@ -140,6 +140,7 @@ impl JoinHandler {
 
         let members = view.default.newest().ok_or(JoinError::Starting)?.members();
         let records = self.logs.state.access().ok_or(JoinError::Starting)?;
+        let records = with_implied_records(&records, self.logs.caller.identity, [node]);
         let checked = check_rejoin(&records, members, node, certificate.issued_at);
         Ok(checked.err().map(JoinRequestError::Removed))
     }
@@ -172,6 +173,7 @@ impl JoinHandler {
         let epoch = change_members(&self.logs, &view, next, event).await?.epoch;
         warn!(%node, name, %epoch, "self-join: assigned a new identity to a node with an empty disk");
         Ok(JoinGrant {
+            identity: status.identity,
             genesis,
             introduced,
             is_new,

@@ -6,10 +6,13 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use base::failure::{FatalError, during};
+use base::random::random_u64;
+use control::join::ClusterIdentity;
 use engine::guard::rejoin_instructions;
 use quorum::{Configuration, Member, NodeId};
 use rustix::fs::{Access, access};
 use settings::Settings;
+use storage::files::optional;
 use storage::{DirectoryStatus, Store};
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -92,32 +95,42 @@ pub(crate) fn join_if_empty(
         })?;
         return Ok(may_bootstrap);
     }
-    let Some(self_join) = settings.self_join.clone().filter(|_| is_empty) else {
-        // An incomplete directory without a permit is from an interrupted restore, which the start reports.
-        let is_new = match found {
-            DirectoryStatus::HalfMade => {
-                bootstrap_permit::exists(settings).map_err(during("cannot read the permit"))?
-            }
-            _ => is_empty,
-        };
-        let must_wait = is_new && !may_bootstrap && settings.introduced.is_none();
-        return if must_wait {
-            wait_without_self_join(settings, routes)
-        } else {
-            Ok(may_bootstrap)
-        };
-    };
+    if !is_empty {
+        adopt_journal_id(settings, found);
+        return Ok(may_bootstrap);
+    }
     if settings.introduced.is_some() {
         // An earlier process was admitted but died before its data directory was complete. That process never took
         // part in the log, so its identity can be reused.
-        create_data_directory(settings, false)?;
+        if settings.self_join.is_some() {
+            create_data_directory(settings, false)?;
+        }
         return Ok(may_bootstrap);
     }
+
+    check_access(&settings.data_dir)?;
     check_writable(&settings.data_dir).map_err(during("cannot create the data directory"))?;
-    let admission = with_transport(settings, async |transport, waiting| {
-        join_or_bootstrap(settings, transport, waiting, self_join.newcomer, may_bootstrap, routes).await
+    // An interrupted creation may have left the record. The permit has all that is needed to write it again.
+    let removed = optional(fs::remove_file(settings.data_dir.join(settings::FOUNDED)));
+    removed.map_err(during("cannot write to the data directory"))?;
+    settings.identity = None;
+    if may_bootstrap && settings.self_join.is_none() && settings.genesis.members().len() == 1 {
+        settings.identity = Some(ClusterIdentity::new(random_u64(), None));
+        return Ok(true);
+    }
+
+    let start = with_transport(settings, async |transport, waiting| {
+        join_or_bootstrap(settings, transport, waiting, may_bootstrap, routes).await
     });
-    let Some(admission) = admission? else { return Ok(true) };
+    let admission = match start? {
+        FirstStart::Bootstrap(identity) => {
+            settings.identity = identity;
+            return Ok(true);
+        }
+        FirstStart::Impossible => return Ok(false),
+        FirstStart::Join(admission) => admission,
+    };
+    settings.identity = admission.identity;
     let checked = |proposal| Configuration::new(proposal).map_err(during("invalid response from a peer"));
     settings.genesis = checked(admission.genesis)?;
     settings.introduced = Some(checked(admission.introduced)?);
@@ -126,43 +139,65 @@ pub(crate) fn join_if_empty(
     Ok(false)
 }
 
-/// Returns whether this node bootstraps. If not, it cannot start.
-fn wait_without_self_join(settings: &Settings, routes: BootstrapRoutes) -> Result<bool, FatalError> {
-    check_access(&settings.data_dir)?;
-    check_writable(&settings.data_dir).map_err(during("cannot create the data directory"))?;
-    let outcome = with_transport(settings, async |transport, waiting| {
-        let seeds = Seeds::new(settings, transport.clone());
-        crate::bootstrap::wait(settings, transport, &seeds, waiting, routes).await
-    })?;
-    Ok(matches!(outcome, WaitOutcome::Create))
+/// Takes the cluster ID from the journal if the data directory has lost the file that records it.
+fn adopt_journal_id(settings: &mut Settings, found: DirectoryStatus) {
+    let record = optional(fs::symlink_metadata(settings.data_dir.join(settings::FOUNDED)));
+    // The start reports a directory or a journal that cannot be read.
+    if found == DirectoryStatus::Something
+        && settings.introduced.is_none()
+        && matches!(record, Ok(None))
+        && let Ok(owner) = Store::owner(&settings.data_dir)
+        && owner.cluster == settings.cluster
+        && owner.cluster_id != settings.cluster_id()
+        && i64::try_from(owner.cluster_id.0).is_ok()
+    {
+        let id = owner.cluster_id.0;
+        settings.identity = Some(ClusterIdentity { id, restore: None });
+    }
 }
 
-/// Requests admission from the peers. Returns `None` if this node should bootstrap instead. `newcomer` describes the
-/// node if it is not an initial member.
+/// How a node with an empty disk starts.
+enum FirstStart {
+    Bootstrap(Option<ClusterIdentity>),
+    Join(Box<JoinGrant>),
+    /// The cluster exists, and self-join is disabled.
+    Impossible,
+}
+
+/// Lets an initial member take part in the creation of the cluster. If that exists, requests admission from the peers.
 async fn join_or_bootstrap(
     settings: &Settings,
     transport: &Transport,
     waiting: &WaitingPage,
-    newcomer: Option<Member>,
     may_bootstrap: bool,
     routes: BootstrapRoutes,
-) -> Result<Option<JoinGrant>, FatalError> {
+) -> Result<FirstStart, FatalError> {
     let (caller, initial) = (CallClient::new(settings, transport.clone()), settings.member().cloned());
     let mut seeds = Seeds::new(settings, transport.clone());
-    if initial.is_some() && may_bootstrap {
-        let calls = transport.accept_calls();
-        if !bootstrap::has_run_before(settings, &caller, &mut seeds, calls, waiting).await {
-            return Ok(None);
+    if initial.is_some() {
+        let outcome = if may_bootstrap {
+            let (genesis, me, seeds) = (&settings.genesis, settings.node, &mut seeds);
+            let has_run = async {
+                settings.self_join.is_some() && bootstrap::has_run_before(genesis, me, &caller, seeds, waiting).await
+            };
+            crate::bootstrap::wait_unattended(settings, transport, waiting, has_run).await?
+        } else {
+            crate::bootstrap::wait(settings, transport, &seeds, waiting, routes).await?
+        };
+        if let WaitOutcome::Create(identity) = outcome {
+            return Ok(FirstStart::Bootstrap(identity));
         }
-    } else if initial.is_some()
-        && let WaitOutcome::Create = crate::bootstrap::wait(settings, transport, &seeds, waiting, routes).await?
-    {
-        return Ok(None);
+        bootstrap_permit::remove(&settings.data_dir).map_err(during("cannot write to the data directory"))?;
     }
-    let me = initial.or(newcomer).expect("a node is an initial member or a new one");
+
+    let Some(self_join) = &settings.self_join else {
+        return Ok(FirstStart::Impossible);
+    };
+    let me = initial.or_else(|| self_join.newcomer.clone());
+    let me = me.expect("a node is an initial member or a new one");
     info!(node = %me.node, "data directory is empty, requesting a new identity from peers");
     let admission = request_admission(&caller, &mut seeds, me, waiting).await;
-    admission.map(Some).map_err(during(format!(
+    admission.map(FirstStart::Join).map_err(during(format!(
         "there is no data in {}, and the cluster does not admit this node",
         settings.data_dir.display()
     )))
@@ -207,7 +242,7 @@ async fn request_admission(
     seeds: &mut Seeds,
     me: Member,
     waiting: &WaitingPage,
-) -> Result<JoinGrant, AdmissionError> {
+) -> Result<Box<JoinGrant>, AdmissionError> {
     let (begun, node) = (Instant::now(), me.node);
     let request = calls::Admit(me);
     let mut reasons = Reasons::new();
@@ -226,7 +261,7 @@ async fn request_admission(
             };
             seeds.record(&peer, &answer);
             let reason = match answer {
-                Ok(admission) => return Ok(*admission),
+                Ok(admission) => return Ok(admission),
                 Err(CallError::Never(reason)) if seeds.is_configured(&peer) => {
                     return Err(AdmissionError::Refused(reason));
                 }

@@ -7,6 +7,7 @@ mod moves;
 mod old_clients;
 mod outdated_copy;
 mod planning;
+mod replacement;
 mod rotation;
 mod tenants;
 

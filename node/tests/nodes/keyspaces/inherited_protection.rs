@@ -125,10 +125,11 @@ async fn a_file_keeps_its_regions_in_another_cluster() {
     ];
     run_all(&old, &lines).await;
 
+    let single = Cluster::prepare_all("other", 1, "majority", &[], "", &["region-2"]);
+    let offline = format!("snapshot restore {file} --settings n1.toml --keep-revisions");
+    refused(&single, &offline, "--all-nodes").await;
+    run_all(&single, &[&format!("{offline} --all-nodes")]).await;
     let mut new = Cluster::prepare_as("other", 2, "majority");
-    let offline = format!("snapshot restore {file} --settings n1.toml --data-dir unused --keep-revisions");
-    refused(&new, &offline, "--all-nodes").await;
-    run_all(&new, &[&format!("{offline} --all-nodes")]).await;
     new.bootstrap().await;
     new.leader().await;
     refused(

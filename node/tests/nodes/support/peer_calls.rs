@@ -1,13 +1,19 @@
 //! Calls on a node's peer port.
 
 use quorum::NodeId;
-use serde_json::Value;
+use serde_json::{Value, json};
 use transport::{CallPath, Credentials, Identity, InboundFrames, PeerAddress, Transport, TransportSettings};
 
 use super::Cluster;
 
 /// Sends node 1 a call in place of node 2, and returns the response.
 pub(crate) async fn call_as_peer(cluster: &Cluster, request: &Value) -> String {
+    let status = cluster.await_status(0, "node 1 responds", |_| true).await;
+    send_call(cluster, &json!({ "in_cluster": [status.cluster_id, request] })).await
+}
+
+/// Like [`call_as_peer`], but adds no cluster ID to the request.
+pub(crate) async fn send_call(cluster: &Cluster, request: &Value) -> String {
     let [ca, certificate, key] =
         ["ca.pem", "node-2.pem", "node-2.key"].map(|name| cluster.directory.path().join("certs").join(name));
     let credentials = Credentials::load(&ca, &certificate, &key).expect("certificates");

@@ -201,6 +201,7 @@ async fn a_removed_or_revoked_node_forwards_nothing() {
     mesh.nodes[&1].set_peers(&Vec::from_iter(remaining));
     mesh.wait_for(via(4)).await;
     mesh.transport(1).set_revoked(Arc::new(RevokedNodes {
+        others_issued_before: None,
         cluster: CLUSTER.to_owned(),
         issued_before: [(NodeId(4), i64::MAX)].into(),
     }));
@@ -214,6 +215,7 @@ async fn a_revoked_node_is_rejected_on_a_detour() {
     let mesh = Mesh::start_cut(3, |_, _| {}).await;
     mesh.wait_for(via(3)).await;
     mesh.transport(2).set_revoked(Arc::new(RevokedNodes {
+        others_issued_before: None,
         cluster: CLUSTER.to_owned(),
         issued_before: [(NodeId(1), i64::MAX)].into(),
     }));

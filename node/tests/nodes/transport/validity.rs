@@ -79,6 +79,7 @@ async fn a_revocation_ends_connections_and_calls_but_spares_a_newer_certificate(
     let [one, two] = &nodes;
     let old = two.transport.certificate_of(NodeId(2)).expect("its own");
     one.transport.set_revoked(Arc::new(RevokedNodes {
+        others_issued_before: None,
         cluster: CLUSTER.to_owned(),
         issued_before: [(NodeId(2), old.issued_at + 1)].into(),
     }));

@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail, ensure};
 use archive::{ArchiveReader, BucketUrl, History, RunningCluster, Timestamp};
 use backup::{BackupDirectory, BackupSummary, RestoreSteps};
+use client::survey::placement::{allows, describe_regions};
 use settings::keyspace::DEFAULT;
 
 use super::consent::current_command;
@@ -50,7 +51,8 @@ impl RollbackPlan {
     ) -> Result<()> {
         let Some(from) = &args.from else {
             let dir = work_directory(args.work_dir.as_deref()).context(UNCHANGED)?;
-            let plan = RollbackPlan::from_archive(args, keyspace, &dir.path().join("rollback.snap"));
+            let plan = RollbackPlan::from_archive(args, keyspace, &dir.path().join("rollback.snap"))
+                .and_then(|plan| plan.check_protection(args, keyspace));
             return roll_back(&plan.context(UNCHANGED)?, keyspace);
         };
         // The parser cannot check this, because the same URL may be in a node's environment.
@@ -65,8 +67,9 @@ impl RollbackPlan {
             BackupDirectory::newest
         };
         let done = with_backup(from, &args.source.bucket, pick, |file, exact| {
-            let plan = RollbackPlan::from_file(args, keyspace, file, &exact).context(UNCHANGED)?;
-            roll_back(&plan, keyspace)
+            let plan = RollbackPlan::from_file(args, keyspace, file, &exact)
+                .and_then(|plan| plan.check_protection(args, keyspace));
+            roll_back(&plan.context(UNCHANGED)?, keyspace)
         });
         done.context(UNCHANGED)?
     }
@@ -80,6 +83,29 @@ impl RollbackPlan {
         let dated = self.time.map(|time| format!(" of {time}")).unwrap_or_default();
         let store = if self.is_own { "" } else { " of another store" };
         format!("revision {}{dated}{store}", self.summary().revision)
+    }
+
+    /// Fails if the keys of another store would leave its regions, or lose its own client CA.
+    fn check_protection(self, args: &RollbackArgs, keyspace: &LiveKeyspace<'_>) -> Result<RollbackPlan> {
+        const ADVICE: &str = "Restore it as a new keyspace, which gets the same protection";
+        if self.is_own {
+            return Ok(self);
+        }
+        let (name, saved) = (&args.name, &self.steps.omitted);
+        if let Some(rule) = &saved.placement {
+            let (status, regions) = (keyspace.read_status()?, Vec::from_iter(rule.regions.iter().cloned()));
+            let mut members = status.newest_members().iter();
+            if let Some(outside) = members.find(|member| !allows(&regions, &member.region)) {
+                let (allowed, region) = (describe_regions(&regions), &outside.region);
+                bail!("the saved keyspace was only on {allowed}, but {name} has a replica in {region}. {ADVICE}");
+            }
+        }
+        ensure!(
+            !saved.policy.client_ca.is_required()
+                || (args.admin.nodes().look_up(name)?).is_some_and(|live| live.own_client_ca),
+            "the saved keyspace had its own client CA, but {name} has none. {ADVICE}"
+        );
+        Ok(self)
     }
 
     /// Rebuilds the state in `file`.

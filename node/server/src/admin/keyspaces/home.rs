@@ -79,6 +79,12 @@ impl KeyspaceAdmin {
             others.check_new_name(&name).map_err(KeyspaceError::permanent)?;
         }
         let status = self.default.requests.status();
+        // B15: the backup may have a keyspace of this name.
+        if status.awaits_cluster_restore() && !for_restore {
+            return Err(KeyspaceError::temporary(
+                "the cluster is being restored. If `synod bootstrap --from` was interrupted, repeat it",
+            ));
+        }
         check_members(genesis.members(), members_of(&status)?)?;
         let rule = placement
             .map(|placement| self.initial_rule(placement, &genesis))
