@@ -51,6 +51,8 @@ pub enum Mutant {
     LoseSynced,
     /// Breaks A6: a node that lost its disk starts on an empty one with its old identity.
     Amnesia,
+    /// Breaks A16: the ID of a cluster follows from its name.
+    NamesakeSharesId,
     /// Breaks C3: a snapshot claims a later slot than its rows reflect.
     SnapshotBehind,
     /// Breaks C3: the checksums of snapshot chunks are ignored.
@@ -92,6 +94,7 @@ pub const MUTANTS: &[(&str, Mutant, &str)] = &[
     ("earlier-process-applied", Mutant::EarlierProcessApplied, "X1"),
     ("lose-synced", Mutant::LoseSynced, "A2"),
     ("amnesia", Mutant::Amnesia, "A6"),
+    ("namesake-shares-id", Mutant::NamesakeSharesId, "A16"),
     ("snapshot-behind", Mutant::SnapshotBehind, "C3"),
     ("piece-unverified", Mutant::PieceUnverified, "C3"),
     ("install-resets-promise", Mutant::InstallResetsPromise, "A7"),

@@ -88,6 +88,13 @@ only a torn tail, which was never acknowledged, may be cut off.",
             expected: Killed(Agreement),
         },
         CatalogueEntry {
+            name: "namesake-shares-id",
+            title: "A cluster ID that follows from the name",
+            change: "A wiped node that is bootstrapped again creates a second cluster with the same ID.",
+            outcome: "Its leader uses the same ballots and slots, and the first cluster's members accept its values.",
+            expected: Killed(Agreement),
+        },
+        CatalogueEntry {
             name: "memory-ignored",
             title: "A rolled-back disk that keeps voting",
             change: "Another node tells it that its disk once held more, and it takes part anyway.",

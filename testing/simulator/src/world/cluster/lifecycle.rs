@@ -227,6 +227,7 @@ impl Cluster {
             lending: self.read_lease_options(host),
             hand_back: self.plan.leader_leases.hand_back,
             max_batch_bytes: tuning.max_batch_bytes,
+            max_single_command_bytes: 0,
             max_inflight_bytes: tuning.max_inflight_bytes,
             batch_interval: tuning.batch_interval,
             eager_slots: tuning.eager_slots,

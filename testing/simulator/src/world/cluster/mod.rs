@@ -39,6 +39,7 @@ mod liveness;
 mod local_reads;
 pub(crate) mod logs;
 mod messages;
+mod namesake;
 mod network;
 mod observations;
 mod outage;
