@@ -197,7 +197,9 @@ continuousBackup:
 # keyspace to a file on that volume, or to a directory whose newest file is used:
 #     {default: default, orders: orders/backup-20260301T062300Z.snap}
 restore: {}
-# More flags of `synod snapshot restore`, by keyspace, such as those that the command asks for:
+# Replaces a lost cluster: the same Job runs `synod bootstrap --from` with this path on the backup volume, such as ".".
+bootstrapFrom: ""
+# More flags of the Job's command, by keyspace (default for bootstrapFrom), such as those that it asks for:
 #     {orders: [--regions=eu-west-1, --backup=none], users: [--all-nodes]}
 restoreFlags: {}
 # For encrypted backups: the name of a Secret whose key `identity` has the private keys. Only that Job mounts it.

@@ -121,6 +121,10 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         f"{JOB} initContainers 0 args 5": "--all-keyspaces",
         f"{JOB} initContainers 0 args 6": "--region=ap-northeast-1",
     }),
+    (BACKUP | {"bootstrapFrom": ".", "restoreFlags": {"default": ["--skip=a"]}}, [], {
+        "CronJob/synod-backup spec suspend": True, f"{RESTORE} containers 0 args 0": "bootstrap",
+        f"{RESTORE} containers 0 args 1": "--from=/backups/.", f"{RESTORE} containers 0 args -1": "--skip=a",
+    }),
     (BACKUP | {"restore": {"a": "a"}, "restoreIdentitySecret": "keys"}, [], {
         f"{RESTORE} containers 0 args 9": "--identity=/etc/synod/identity/identity", f"{RESTORE} volumes identity secret secretName": "keys",
     }),
@@ -165,6 +169,7 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"backup": {"schedule": "daily"}}, "minute, hour"),
     ({"backup": {"keep": 3}}, "no backup is taken"),
     ({"restore": {"default": "default"}}, "no claim synod-backups"),
+    (BACKUP | {"restore": {"a": "a"}, "bootstrapFrom": "."}, "remove restore"),
     (BACKUP | {"restore": {"default": "/etc/passwd"}}, "restore"),
     ({"patches": {"Deployment/synod": {}}}, "there is no Deployment/synod"),
     ({"manifests": "mine.yaml"}, "--set-file"),

@@ -180,6 +180,10 @@ monitoring: {labels: {}, namespace: monitoring, runbookUrl: dashboards/runbooks}
   {{- range $keyspace, $path := $values.restore }}
     {{- if $path }}{{ $_ := set $config "restore" (set ($config.restore | default dict) $keyspace $path) }}{{ end }}
   {{- end }}
+  {{- with $values.bootstrapFrom }}
+    {{- if $config.restore }}{{ fail "bootstrapFrom restores all keyspaces: remove restore" }}{{ end }}
+    {{- $_ := set $config "restore" (dict "default" .) }}{{ $_ := set $config "bootstraps" true }}
+  {{- end }}
   {{- with $values.restoreFlags }}{{ $_ := set $config "restoreFlags" . }}{{ end }}
   {{- with $values.restoreIdentitySecret }}{{ $_ := set $config "restoreIdentitySecret" . }}{{ end }}
   {{- $_ := set $config "token" (or $config.operator $backup.allKeyspaces $config.restore) }}

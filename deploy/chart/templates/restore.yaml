@@ -4,7 +4,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job's pod template is immutable, so the name changes with the values.
-  name: synod-restore-{{ pick . "restore" "restoreFlags" "restoreIdentitySecret" "image" "imagePullSecrets" "tolerations" | merge (pick .tls "secret") | toJson | sha256sum | trunc 8 }}
+  name: synod-restore-{{ pick . "restore" "bootstraps" "restoreFlags" "restoreIdentitySecret" "image" "imagePullSecrets" "tolerations" | merge (pick .tls "secret") | toJson | sha256sum | trunc 8 }}
   namespace: {{ quote .namespace }}
   labels:
     app.kubernetes.io/name: synod-restore
@@ -29,15 +29,21 @@ spec:
         - name: {{ quote $keyspace }}
           {{- include "synod.backupContainer" (list $ "512Mi") | nindent 10 }}
           args:
+            {{- if $.bootstraps }}
+            - bootstrap
+            - --from=/backups/{{ get $.restore $keyspace }}
+            {{- else }}
             - snapshot
             - restore
             - /backups/{{ get $.restore $keyspace }}
             - --keyspace={{ $keyspace }}
+            {{- end }}
             - --token-file=/etc/synod/operators/token
             {{- if $.tls }}
             - --cacert=/etc/synod/tls/ca.crt
             {{- end }}
-            {{- range until (max 3 $.initialNodes | int) }}
+            {{- /* `bootstrap` waits for every endpoint. */}}
+            {{- range until (ternary (max 3 $.initialNodes | int) 1 (not $.bootstraps)) }}
             - --endpoints=synod-{{ . }}.synod-peers{{ if $.tls }}.{{ $.namespace }}.svc{{ end }}:7480
             {{- end }}
             {{- if $.restoreIdentitySecret }}

@@ -142,6 +142,8 @@ spec:
             - name: SYNOD_ADVERTISE_KUBERNETES_NODE
               valueFrom:
                 fieldRef: {fieldPath: spec.nodeName}
+            - name: SYNOD_CLI_BOOTSTRAP_RECORD
+              value: synod-bootstrap
             {{- end }}
             {{- if .tls }}
             - name: ETCDCTL_CACERT
@@ -303,6 +305,9 @@ spec:
           projected:
             sources:
               - serviceAccountToken: {path: token}
+              - downwardAPI:
+                  items:
+                    - {path: namespace, fieldRef: {fieldPath: metadata.namespace}}
               - configMap:
                   name: kube-root-ca.crt
                   items:

@@ -39,6 +39,8 @@ def check_duration(what: str, seconds: float, limit: float) -> None:
 
 def install(harness: Harness) -> None:
     harness.shell(manual(CHART_MANUAL, "--create-namespace") + manual(CHART_MANUAL, "put hello"))
+    record = harness.shell("kubectl -n synod get configmap synod-bootstrap -o jsonpath={.data.bootstrapped}")
+    assert record.startswith("cluster "), record
     harness.start_writer()
     production.check_administration_is_closed(harness)
     harness.shell(f"{STRANGER} get hello", fails=True)
@@ -96,7 +98,7 @@ def restore(harness: Harness) -> None:
     harness.shell(manual("docs/operating/backup.md", "backup-now").replace("ap-northeast-1", "local"))
     harness.shell(manual(RESTORE_MANUAL, "yesterday: default"))
     assert "yesterday" in harness.shell(f"{SYNOD} keyspace list")
-    harness.shell(manual(RESTORE_MANUAL, "cluster: restored"))
+    harness.shell(manual(RESTORE_MANUAL, "bootstrapFrom"))
     assert harness.shell("kubectl -n synod get cronjob synod-backup -o jsonpath={.spec.suspend}") == "false", "backups stay suspended"
     harness.start_writer()
 
