@@ -14,6 +14,7 @@ mod backup;
 mod backup_summary;
 mod benchmark;
 mod bootstrap;
+mod bootstrap_command;
 mod bucket_flags;
 mod certs;
 mod change;
@@ -154,7 +155,7 @@ fn execute(line: CommandLine, release_memory: fn()) -> ExitCode {
         Command::Dev(arguments) => dev::run(&arguments, release_memory),
         Command::Init(arguments) => init::run(&arguments),
         Command::Start(arguments) => start::run(&arguments, release_memory),
-        Command::Bootstrap(arguments) => create_cluster::run(&arguments),
+        Command::Bootstrap(arguments) => bootstrap_command::run(&arguments),
         Command::Settings(arguments) => settings_check::run(&arguments),
         Command::Preflight(arguments) => preflight::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),

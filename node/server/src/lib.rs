@@ -31,6 +31,7 @@ mod listeners;
 mod maintenance;
 mod namesakes;
 mod node;
+mod node_secrets;
 mod number_file;
 mod options;
 mod peer_port;

@@ -21,7 +21,6 @@ use tracing::{error, info};
 use transport::Transport;
 
 use crate::address_warning::AddressWarning;
-use crate::admin::held_credentials::NodeSecrets;
 use crate::admin::keyspaces::KeyspaceAdmin;
 use crate::admin::revocations::RevocationAdmin;
 use crate::bootstrap::BootstrapRoutes;
@@ -34,6 +33,7 @@ use crate::group::GroupHandles;
 use crate::http::{self, KeyspaceRouteSources};
 use crate::keyspaces::HostResolver;
 use crate::maintenance::MaintenanceManager;
+use crate::node_secrets::NodeSecrets;
 use crate::recovery::RecoveryService;
 use crate::recovery_state::RecoveryState;
 use crate::serving_check::{ServingCheck, client_ca};

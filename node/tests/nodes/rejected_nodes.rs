@@ -41,7 +41,8 @@ async fn a_certificate_from_another_ca_is_named_until_it_is_corrected() {
 
     cluster.members[2].stop();
     cluster.members[2].edit_settings(|settings| settings.replace("other/node-3", "certs/node-3"));
-    cluster.members[2].start(false);
+    // It has reached no quorum, so it has no data yet.
+    cluster.members[2].start(true);
     let is_cleared = async || {
         let status = cluster.members[0].status().await?;
         status

@@ -136,7 +136,7 @@ fn a_partly_created_directory_is_distinguished_from_one_that_lost_its_journal() 
             panic!("{name}: it was opened")
         };
         assert_eq!(error, StoreError::HalfMade { dir: half.clone() });
-        assert!(error.to_string().contains("--bootstrap"), "{error}");
+        assert!(error.to_string().contains("delete the directory"), "{error}");
         let looked = Inspection::of(&half, &mut |_| {}).expect_err("nothing to look at");
         assert_eq!(looked, InspectError::HalfMade { dir: half.clone() });
         Store::create(&half, &identity()).expect("it is made again");

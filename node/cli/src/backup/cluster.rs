@@ -65,7 +65,8 @@ pub(crate) fn restore_cluster(restore: &ClusterRestore<'_>, url: &str) -> Result
     // The cluster runs only if this command is repeated.
     let before = LiveCluster::fetch(&args.admin.nodes);
     let reader = &args.source.open(&before, None)?;
-    let histories = select_cluster(args, &before, reader, before.default.as_ref().ok())?;
+    let new = before.default.is_ok().then(|| NodeBackup::fetch_with_id(before.nodes));
+    let histories = select_cluster(args, &before, reader, new.transpose()?.as_ref())?;
     let command = pin(PrintedCommand::of_bootstrap(url), args, &histories);
     let mut omissions = Omissions::new(args, &before, &command);
     let dir = work_directory(args.work_dir.as_deref())?;

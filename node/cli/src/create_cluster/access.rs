@@ -1,31 +1,13 @@
-//! B16: keeps the tokens and machines that the lost cluster had locked out from the one that replaces it.
+//! B16: keeps the machines that the lost cluster had locked out from the one that replaces it.
 
 use admin_api::revocations::RevocationRequest;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use client::admin::calls;
-use control::node_access::{count_replacements, find_successor, implied_record};
+use control::node_access::implied_record;
 use status::NodeStatus;
 use storage::machine::AccessRecords;
 
 use crate::keyspace_client::AdminTarget;
-
-/// Fails if the command's token was replaced before the backup. The new nodes would accept it only if their token files
-/// are outdated.
-pub(super) fn check_token(admin: &AdminTarget, saved: &AccessRecords) -> Result<()> {
-    let Some(file) = &admin.credentials.token_file else {
-        return Ok(());
-    };
-    if count_replacements(saved) > 0 {
-        let tokens = settings::token::read_all(file)?;
-        ensure!(
-            tokens.iter().all(|token| find_successor(saved, token.hash).is_none()),
-            "the saved cluster had replaced the token in {}. Use the current token, and put the output of `synod token \
-             hash FILE` into the token file of every node",
-            file.display()
-        );
-    }
-    Ok(())
-}
 
 /// If the cluster has the name of the lost one, repeats that one's revocations. A member's number may have belonged to
 /// a machine that was removed, even after the backup, so its older certificates are revoked too.

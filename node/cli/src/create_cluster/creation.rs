@@ -27,7 +27,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Which cluster the administrator asks for.
-pub(super) enum Goal {
+pub(crate) enum Goal {
     /// An empty one, unless an earlier one is recorded.
     First,
     /// An empty one.
@@ -37,14 +37,14 @@ pub(super) enum Goal {
 }
 
 /// The cluster that runs at the endpoints.
-pub(super) struct Cluster {
-    pub(super) status: Box<NodeStatus>,
+pub(crate) struct Cluster {
+    pub(crate) status: Box<NodeStatus>,
     /// Whether this command has created it.
-    pub(super) is_created: bool,
+    pub(crate) is_created: bool,
 }
 
 /// Creates the cluster unless one exists, and returns once that commits.
-pub(super) fn create(arguments: &Arguments, goal: Goal) -> Result<Cluster> {
+pub(crate) fn create(arguments: &Arguments, goal: Goal) -> Result<Cluster> {
     let mut run = BootstrapRun {
         admin: &arguments.admin,
         record: Record::open(arguments)?,

@@ -1,4 +1,4 @@
-//! `synod bootstrap`: creates a new cluster from nodes that wait with empty disks, empty or from a backup.
+//! The arguments of `synod bootstrap`, and the steps that create a cluster from nodes that wait with empty disks.
 //!
 //! * [`access`]: locks out what the lost cluster had locked out
 //! * [`creation`]: asks the nodes to create the cluster, and waits for it
@@ -10,19 +10,15 @@ mod creation;
 mod record;
 mod restore;
 
-use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
 use clap::Args;
-use client::admin_http::keyspace_of;
-use serde_json::json;
 use settings::parse_duration;
 
-use self::creation::{Cluster, Goal, create};
-pub(crate) use self::restore::{ClusterRestore, RestoreOptions};
+pub(crate) use self::creation::{Cluster, Goal, create};
+pub(crate) use self::restore::ClusterRestore;
+use self::restore::RestoreOptions;
 use crate::keyspace_client::AdminTarget;
-use crate::output::{exit_code, invalid_usage, print_result};
 
 /// Creates a new cluster from nodes that wait with empty disks, or replaces a lost one from its backup
 ///
@@ -45,10 +41,10 @@ With --from, no client sees a keyspace before it is complete. Each continues abo
 
 Exit codes: 0 the cluster serves writes; 1 the request was refused, the restore has failed, or the wait has ended; 2 \
 invalid usage.")]
-pub(super) struct Arguments {
+pub(crate) struct Arguments {
     /// Creates an empty cluster although an earlier one is recorded
     #[arg(long, conflicts_with = "from")]
-    new: bool,
+    pub(crate) new: bool,
     /// How long to wait for nodes that are still starting, and for the cluster to serve writes
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "5m")]
     wait: Duration,
@@ -56,39 +52,7 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "NAME", env = "SYNOD_CLI_BOOTSTRAP_RECORD")]
     record_config_map: Option<String>,
     #[command(flatten)]
-    admin: AdminTarget,
+    pub(crate) admin: AdminTarget,
     #[command(flatten, next_help_heading = "Restore")]
-    restore: RestoreOptions,
-}
-
-pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let endpoints = &arguments.admin.nodes.endpoints;
-    if let Some(endpoint) = endpoints.iter().find(|endpoint| keyspace_of(endpoint).is_some()) {
-        let error = anyhow::anyhow!("the endpoint {endpoint} names a keyspace: give the address of a node");
-        return invalid_usage("bootstrap", error);
-    }
-    exit_code("bootstrap", bootstrap(arguments))
-}
-
-fn bootstrap(arguments: &Arguments) -> Result<()> {
-    let Cluster { status, is_created } = match &arguments.restore.from {
-        Some(source) => restore::run(arguments, source)?,
-        None => {
-            let cluster = create(arguments, if arguments.new { Goal::New } else { Goal::First })?;
-            ensure!(
-                !cluster.status.awaits_cluster_restore(),
-                "the cluster was created for a restore that is not complete: repeat `synod bootstrap --from`"
-            );
-            cluster
-        }
-    };
-
-    let members = Vec::from_iter(status.newest_members().iter().map(|member| member.name.as_str()));
-    let text = if is_created {
-        format!("created the cluster with {}, and it serves writes", members.join(", "))
-    } else {
-        "the cluster exists already, and serves writes: nothing has changed".to_owned()
-    };
-    print_result(text, json!({ "created": is_created, "members": members }));
-    Ok(())
+    pub(crate) restore: RestoreOptions,
 }

@@ -5,7 +5,7 @@
 //! exactly when `default` is open, and a repeated command needs no state of its own.
 
 use std::cell::OnceCell;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use admin_api::bootstrap::RestoreRequest;
 use anyhow::{Context, Result, bail, ensure};
@@ -15,18 +15,17 @@ use clap::{ArgGroup, Args};
 use client::admin::calls;
 
 use super::Arguments;
-use super::access::{check_token, revoke_old_certificates};
+use super::access::revoke_old_certificates;
 use super::creation::{Cluster, Goal, create};
 use crate::bucket_flags::BucketFlags;
 use crate::keyspace::PlacementOptions;
 use crate::keyspace_client::AdminTarget;
 use crate::restore::{AccessOptions, RevisionBump};
 use crate::risk::RiskKind;
-use crate::work_directory::clean_up_on_signal;
 
 /// The backup, and how it is restored.
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("restoring").multiple(true).requires("from").args([
+#[command(group = ArgGroup::new("restoring").multiple(true).requires("from").conflicts_with("new").args([
     "skip", "at", "cluster", "work_dir", "accept", "regions", "all_nodes", "backup_url", "backup", "keep_revisions",
     "bump_revision", "mark_compacted", "root_password_file", "no_auth", "own_ca", "shared_ca",
 ]))]
@@ -34,7 +33,7 @@ pub(crate) struct RestoreOptions {
     /// Restores this backup: a file, which becomes `default`; a directory of `synod snapshot save`, with the newest
     /// file of each keyspace; or the URL of either, or of a continuous backup
     #[arg(long, value_name = "BACKUP")]
-    pub(super) from: Option<PathBuf>,
+    pub(crate) from: Option<PathBuf>,
     /// Leaves out this keyspace; may be repeated
     #[arg(long, value_name = "NAME")]
     pub(crate) skip: Vec<String>,
@@ -68,7 +67,28 @@ pub(crate) struct ClusterRestore<'a> {
     cluster: OnceCell<Cluster>,
 }
 
-impl ClusterRestore<'_> {
+impl<'a> ClusterRestore<'a> {
+    /// Fails if the options are invalid for any backup.
+    pub(crate) fn new(arguments: &'a Arguments) -> Result<ClusterRestore<'a>> {
+        let options = &arguments.restore;
+        options.bump.stated()?;
+        options.access.load()?;
+        if options.skip.iter().any(|name| name == settings::keyspace::DEFAULT) {
+            bail!("default cannot be skipped: create an empty cluster, and restore the other keyspaces into it");
+        }
+        Ok(ClusterRestore {
+            options,
+            admin: &arguments.admin,
+            arguments,
+            cluster: OnceCell::new(),
+        })
+    }
+
+    /// Returns the cluster that was created or found.
+    pub(crate) fn into_cluster(self) -> Result<Cluster> {
+        self.cluster.into_inner().context("no cluster was created")
+    }
+
     /// Creates the cluster for the verified backup whose `default` has these steps, unless an earlier run has. Returns
     /// whether keyspaces remain to be restored.
     pub(crate) fn create_cluster(&self, steps: &RestoreSteps) -> Result<bool> {
@@ -84,7 +104,6 @@ impl ClusterRestore<'_> {
             !saved.policy.client_ca.is_required() || self.options.access.load()?.own_ca == Some(false),
             BackupFileError::OwnClientCa
         );
-        check_token(self.admin, &saved.access)?;
 
         let checksum = u64::from_str_radix(&default.checksum, 16)?;
         let source = (checksum ^ (checksum >> 32) ^ default.cluster_id) as u32;
@@ -104,45 +123,12 @@ impl ClusterRestore<'_> {
             ),
         }
         // While `default` is being restored, it accepts no revocation.
-        if is_unfinished
-            && self
-                .admin
-                .nodes()
-                .client()
-                .send(&calls::read_import_info())?
-                .copied
-                .is_none()
-        {
+        let mut client = self.admin.nodes().client();
+        if is_unfinished && client.send(&calls::read_import_info())?.copied.is_none() {
             revoke_old_certificates(self.admin, &cluster.status, &saved.access)?;
         }
         cluster.is_created = is_unfinished;
         let _ = self.cluster.set(cluster);
         Ok(is_unfinished)
     }
-}
-
-pub(super) fn run(arguments: &Arguments, source: &Path) -> Result<Cluster> {
-    let options = &arguments.restore;
-    options.bump.stated()?;
-    options.access.load()?;
-    if options.skip.iter().any(|name| name == settings::keyspace::DEFAULT) {
-        bail!("default cannot be skipped: create an empty cluster, and restore the other keyspaces into it");
-    }
-    clean_up_on_signal()?;
-
-    let restore = ClusterRestore {
-        options,
-        admin: &arguments.admin,
-        arguments,
-        cluster: OnceCell::new(),
-    };
-    if crate::backup::is_archive(source, &options.bucket)? {
-        crate::backup::restore_cluster(&restore, &source.to_string_lossy())?;
-    } else if options.at.is_some() || options.cluster.is_some() || options.work_dir.is_some() {
-        let source = source.display();
-        bail!("--at, --cluster and --work-dir need the URL of a continuous backup, and there is none at {source}");
-    } else {
-        crate::snapshot::restore_cluster(&restore, source)?;
-    }
-    restore.cluster.into_inner().context("no cluster was created")
 }

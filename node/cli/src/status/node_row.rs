@@ -159,7 +159,7 @@ pub(super) fn complete(rows: &mut Vec<NodeRow>, live: &ClusterStatus, now: &Avai
         row.id = Some(member.node);
         row.node = node_cell(&member.name, member.node);
         row.region.clone_from(&member.region);
-        if row.health == UNREACHABLE {
+        if row.health == UNREACHABLE || now.rejection(member.node).is_some() {
             row.health = health;
         }
     }

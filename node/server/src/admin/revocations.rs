@@ -33,7 +33,9 @@ pub(crate) enum RevocationRequestError {
     TooMany,
     #[error("node {0} is not connected")]
     NotConnected(NodeId),
-    #[error("node {0} still uses a certificate from before its removal or revocation: renew that (synod certs renew)")]
+    #[error(
+        "node {0} still uses a certificate from before its removal or revocation: renew it with `synod certs renew`"
+    )]
     Outdated(NodeId),
     #[error("{0}. Repeat the command, or try another node (--endpoints)")]
     Request(#[from] RequestError),

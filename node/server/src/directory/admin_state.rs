@@ -15,8 +15,8 @@ use prometheus::Registry;
 use settings::ListenAddresses;
 
 use super::{DrillRecord, OtherKeyspaces, SlowWriteSurvey};
-use crate::admin::held_credentials::NodeSecrets;
 use crate::calls::CallClient;
+use crate::node_secrets::NodeSecrets;
 
 /// The shared state of the admin routes of one log.
 pub struct AdminState {

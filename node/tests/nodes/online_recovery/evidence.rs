@@ -7,11 +7,16 @@ async fn empty_disks_are_not_recovered() {
     let mut cluster = Cluster::start(2, "majority").await;
     put_with_retry(&cluster, cluster.members[0].clients, put("k", "v")).await;
     cluster.members.iter_mut().for_each(|member| member.kill());
-    std::fs::remove_dir_all(cluster.members[0].data()).expect("it was there");
-    cluster.members[0].start(true);
+    // The nodes start without their volumes, and one is lost before the first election.
+    for member in &mut cluster.members {
+        std::fs::remove_dir_all(member.data()).expect("it was there");
+        member.set("timing.election_timeout=2m");
+        member.start(true);
+    }
     cluster
         .await_status(0, "it has started", |status| status.newest().is_some())
         .await;
+    cluster.members[1].kill();
     assert_refused(
         &cluster,
         "recover --lost n2 --yes --accept-risk lost-writes",

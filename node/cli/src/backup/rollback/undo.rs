@@ -7,6 +7,7 @@ use anyhow::{Context, Result, bail};
 use archive::{Target, Timestamp};
 use backup::BackupWriter;
 use clap::Args;
+use client::survey::placement::{NO_BACKUP, backup_of};
 use serde_json::json;
 use settings::recipients::Recipients;
 use status::BackupStatus;
@@ -68,9 +69,12 @@ impl<'a> Undo<'a> {
         keyspace: &LiveKeyspace<'_>,
         number: u64,
     ) -> Result<Undo<'a>> {
+        // A new keyspace reports the node's archive until it has adopted its placement.
+        let listed = args.admin.nodes().look_up(&args.name)?;
+        let may_archive = listed.is_none_or(|listed| backup_of(&listed) != NO_BACKUP);
         let medium = if args.undo.no_undo {
             Medium::Nowhere
-        } else if args.undo.save_dir.is_none() && keyspace.read_status()?.backup.is_some() {
+        } else if args.undo.save_dir.is_none() && may_archive && keyspace.read_status()?.backup.is_some() {
             Medium::Archive
         } else {
             Medium::File(args.undo.recipients.load()?)

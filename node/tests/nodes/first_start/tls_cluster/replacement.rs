@@ -38,18 +38,17 @@ fn a_lost_cluster_is_replaced_from_its_backup_and_never_by_a_repeated_bootstrap(
 }
 
 #[test]
-fn the_new_cluster_accepts_neither_a_replaced_token_nor_an_older_certificate() {
+fn the_new_cluster_rejects_the_older_certificates_of_its_members() {
     let mut shop = Shop::init("--tls --base-port 9550", 1);
     shop.initial_nodes = 0;
     let endpoint = shop.field(0, "admin_endpoint");
     let with = |token: &str, command: &str| {
         format!("synod {command} --endpoints {endpoint} --cacert shop/ca/ca.pem --token-file {token}")
     };
-    let (current, outdated) = ("shop/admin.token", "old/admin.token");
+    let current = "shop/admin.token";
     let node = shop.start(0, "");
     shop.run(&with(current, "bootstrap"));
     shop.shell("cp -r shop old");
-    shop.run(&with(current, "token replace"));
     shop.run(&with(current, "snapshot save saved.snap --keyspace default"));
     let with_old_key = with(
         "old/n1/certificates/admin.token",
@@ -61,16 +60,9 @@ fn the_new_cluster_accepts_neither_a_replaced_token_nor_an_older_certificate() {
     // A certificate has the time of its issue in whole seconds.
     std::thread::sleep(Duration::from_secs(1));
     shop.run("synod certs renew --dir shop --node 1");
-    shop.shell("rm -r shop/n1/data again.snap; cp shop/n1/certificates/admin.token hash");
-    shop.shell("cp old/n1/certificates/admin.token shop/n1/certificates/");
-    let node = shop.start(0, "");
-    let restore = "bootstrap --from saved.snap";
-    assert_fails(shop.dir.path(), &with(outdated, restore), 1, "had replaced the token");
-    drop(node);
-
-    shop.shell("cp hash shop/n1/certificates/admin.token");
+    shop.shell("rm -r shop/n1/data again.snap");
     let _node = shop.start(0, "");
-    shop.run(&with(current, restore));
+    shop.run(&with(current, "bootstrap --from saved.snap"));
     assert_fails(shop.dir.path(), &with_old_key, 1, "revoked");
 }
 
