@@ -139,7 +139,9 @@ impl Cluster {
         if let (Message::HandOver(_), Some(process)) = (&envelope.message, self.process(host)) {
             process.takeover_requested = process.clock.read(now);
         }
-        self.deliver_from_namesake(host, &envelope);
+        if self.deliver_from_namesake(host, &envelope) {
+            return self.drain(host);
+        }
         let bound = self.staleness_bound(host, &envelope.message);
         self.step(host, Input::Receive(envelope));
         self.oracle.filter(self.check_staleness_bound(host, bound))?;

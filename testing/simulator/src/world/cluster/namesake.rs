@@ -15,12 +15,15 @@ use crate::verification::coverage::Fault;
 
 impl Cluster {
     /// Delivers the other cluster's counterpart of this message, once a disk was wiped. This draws no random number.
-    pub(super) fn deliver_from_namesake(&mut self, host: NodeIndex, envelope: &Envelope) {
+    ///
+    /// Returns whether it replaces the message. A node that got both under one ID would stop at an assertion, whereas
+    /// one that misses its own leader's diverges silently.
+    pub(super) fn deliver_from_namesake(&mut self, host: NodeIndex, envelope: &Envelope) -> bool {
         let Message::Accept(accept) = &envelope.message else {
-            return;
+            return false;
         };
         if accept.value == Value::Noop || self.spec.is_some() || self.tally.faults.get(Fault::Wiped) == 0 {
-            return;
+            return false;
         }
 
         let shares_id = self.plan.has_mutant(Mutant::NamesakeSharesId);
@@ -33,5 +36,6 @@ impl Cluster {
             ..*envelope
         };
         self.step(host, Input::Receive(foreign));
+        shares_id
     }
 }
