@@ -54,7 +54,7 @@ pub struct RestoreSteps {
 /// The settings in a backup that belong to the saved cluster.
 #[derive(Default)]
 pub struct OmittedSettings {
-    /// In a backup of `default`, the admin tokens, and the nodes that were removed or revoked.
+    /// In a backup of `default`, the nodes that were removed or revoked. No backup has tokens (U6).
     pub access: AccessRecords,
     /// In a backup of `default`, the other keyspaces that were not deleted, each with the ID of its log.
     pub keyspaces: BTreeMap<String, u64>,

@@ -48,9 +48,9 @@ pub(super) fn load(data_dir: &Path) -> Result<Option<Founded>, FileError> {
         remedy: "Copy it from another initial member, or remove it if `system` and [[member]] in the settings are unchanged since \
                  the first start",
     };
-    let founding: BootstrapRecord = toml_error::from_str(&text).map_err(|error| changed(&error))?;
-    let genesis = Configuration::new(founding.genesis).map_err(|faults| changed(&faults))?;
-    let identity = founding.identity;
+    let record: BootstrapRecord = toml_error::from_str(&text).map_err(|error| changed(&error))?;
+    let genesis = Configuration::new(record.genesis).map_err(|faults| changed(&faults))?;
+    let identity = record.identity;
     Ok(Some(Founded { genesis, identity }))
 }
 
@@ -88,12 +88,12 @@ pub(super) fn save(
     if data_dir.join(FILE_NAME).try_exists()? {
         return Ok(());
     }
-    let founding = BootstrapRecord {
+    let record = BootstrapRecord {
         cluster: cluster.to_owned(),
         identity,
         genesis: genesis.proposal().clone(),
     };
-    let text = toml::to_string(&founding).expect("a configuration is plain data");
+    let text = toml::to_string(&record).expect("a configuration is plain data");
     let head = "# Members and quorum system of the first start. Written by the node; no edit changes the cluster.\n\n";
     write_atomically(data_dir, FILE_NAME, &(head.to_owned() + &text))
 }

@@ -83,6 +83,13 @@ enum Progress {
     Waiting(String),
 }
 
+/// The result of one request that was not refused.
+enum Outcome {
+    Accepted(BootstrapResponse),
+    /// The request should be repeated, for this reason.
+    Retry(String),
+}
+
 /// The state of the command between its attempts.
 struct BootstrapRun<'a> {
     admin: &'a AdminTarget,
@@ -131,7 +138,7 @@ impl BootstrapRun<'_> {
     fn await_writes(&mut self, endpoint: &str, mut status: NodeStatus) -> Result<Progress> {
         // The request has no effect there, but it is authorized and audited like the first one.
         if self.accepted_at.is_none() {
-            if let Err(reason) = self.send(endpoint, &BootstrapRequest::default())? {
+            if let Outcome::Retry(reason) = self.send(endpoint, &BootstrapRequest::default())? {
                 return Ok(Progress::Waiting(reason));
             }
             self.accepted_at = Some(Instant::now());
@@ -187,9 +194,9 @@ impl BootstrapRun<'_> {
                 }
                 match self.send(endpoint, &request)? {
                     // Only --from may finish a restore.
-                    Ok(_) if request.restore.is_some() => self.record.write("restore")?,
-                    Ok(checked) => self.record.write(&checked.ticket.unwrap_or_default())?,
-                    Err(reason) => return Ok(Some(reason)),
+                    Outcome::Accepted(_) if request.restore.is_some() => self.record.write("restore")?,
+                    Outcome::Accepted(checked) => self.record.write(&checked.ticket.unwrap_or_default())?,
+                    Outcome::Retry(reason) => return Ok(Some(reason)),
                 }
                 BootstrapRequest {
                     dry_run: false,
@@ -198,28 +205,32 @@ impl BootstrapRun<'_> {
             }
         };
 
-        let response = self.send(endpoint, &request)?;
+        let outcome = self.send(endpoint, &request)?;
         self.request = Some(request);
-        if let Ok(response) = &response {
-            self.is_created |= response.created;
-            self.accepted_at = Some(Instant::now());
+        match outcome {
+            Outcome::Accepted(response) => {
+                self.is_created |= response.created;
+                self.accepted_at = Some(Instant::now());
+                Ok(None)
+            }
+            Outcome::Retry(reason) => Ok(Some(reason)),
         }
-        Ok(response.err())
     }
 
-    /// Returns the response, or the reason why the request should be repeated.
-    fn send(&self, endpoint: &str, request: &BootstrapRequest) -> Result<Result<BootstrapResponse, String>> {
+    fn send(&self, endpoint: &str, request: &BootstrapRequest) -> Result<Outcome> {
         let AdminTarget { nodes, credentials } = self.admin;
         let body = serde_json::to_string(request)?;
         match post(endpoint, PATH, &body, credentials, nodes.timeout.max(REQUEST_TIMEOUT)) {
-            Ok((200, text)) => Ok(Ok(serde_json::from_str(&text).with_context(|| endpoint.to_owned())?)),
+            Ok((200, text)) => Ok(Outcome::Accepted(
+                serde_json::from_str(&text).with_context(|| endpoint.to_owned())?,
+            )),
             Ok((404, _)) => bail!("{endpoint} has data, so the cluster exists"),
             Ok((_, text)) => match serde_json::from_str::<FailureBody>(&text) {
-                Ok(failure) if failure.again => Ok(Err(failure.reason)),
+                Ok(failure) if failure.again => Ok(Outcome::Retry(failure.reason)),
                 Ok(failure) => bail!("{endpoint}: {}", failure.reason),
                 Err(_) => bail!("{endpoint}: {}", text.trim()),
             },
-            Err(error) if is_transient(&error) => Ok(Err(error.to_string())),
+            Err(error) if is_transient(&error) => Ok(Outcome::Retry(error.to_string())),
             Err(error) => Err(error.into()),
         }
     }
