@@ -14,6 +14,7 @@ use crate::memory::MemoryAccount;
 use crate::tables::{MemorySnapshot, MemoryTables, ScanStep, Tables, TablesError};
 
 const SHARE_BYTES: u64 = 1 << 20;
+const LARGE_BYTES: usize = 1000;
 
 /// Tables that count reads, and record the highest memory use of the watches at any read.
 #[derive(Default)]
@@ -68,6 +69,10 @@ impl Tables for CountingTables {
             self.record_peak();
             visit(key, row)
         })
+    }
+
+    fn large_bytes(&self) -> usize {
+        LARGE_BYTES
     }
 
     fn freeze(&self) -> MemorySnapshot {
@@ -269,6 +274,23 @@ fn replay_scans_versions_that_are_close_and_looks_up_the_others() {
         let (lookups, scanned) = store.expect_events(&client, (0..200).map(|at| at * distance));
         assert!(
             lookups <= max_lookups && scanned <= max_scanned,
+            "{lookups} lookups, {scanned} rows"
+        );
+    }
+}
+
+#[test]
+fn replay_of_updates_does_not_scan_large_values_or_distant_keys() {
+    // A version and its predecessor are neighbours, which must not make distant keys look close.
+    for (value_bytes, distance, max_scanned) in [(LARGE_BYTES, 1, 250), (10, 50, 400)] {
+        let mut store = Fixture::new();
+        store.put(0..200 * distance, value_bytes);
+        (0..200).for_each(|at| store.put(at * distance..at * distance + 1, value_bytes));
+        let client = store.watch(0..200 * distance, 200);
+        let (lookups, scanned) = store.expect_events(&client, (0..200).map(|at| at * distance));
+        // Listing the changes scans one row for each.
+        assert!(
+            lookups <= 400 && scanned <= max_scanned,
             "{lookups} lookups, {scanned} rows"
         );
     }

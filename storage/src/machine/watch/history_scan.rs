@@ -116,7 +116,7 @@ impl<T: Tables> HistoryScan<T> {
                     window.deferred = Some(self.topic.narrow_to(changes.iter().map(|change| &change.key[..])));
                     return Ok(window);
                 }
-                let (change, rows) = prefetcher.take(&self.shared.tables, bytes)?;
+                let (change, rows) = prefetcher.take(&self.shared.tables, &window.events, bytes)?;
                 if let Some(event) = loader.load_past(change, rows, with_previous)? {
                     bytes += event.size();
                     window.events.push(event);

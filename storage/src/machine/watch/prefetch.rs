@@ -2,10 +2,14 @@
 //!
 //! This only saves lookups. The [loader](super::loader) looks up each version that the scan has not delivered, and
 //! decides what a missing one means.
+//!
+//! A scan gains nothing for large values: a lookup finds their references in memory, and copies them once less.
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 
 use super::cursor::Change;
+use super::event::WatchEvent;
 use crate::machine::keys;
 use crate::tables::{CachePolicy, ScanStep, Tables, TablesError};
 
@@ -13,10 +17,13 @@ use crate::tables::{CachePolicy, ScanStep, Tables, TablesError};
 const SAMPLE_CHANGES: usize = if cfg!(test) { 1 } else { 8 };
 /// Fewer versions are not worth a scan.
 const MIN_VERSIONS: usize = if cfg!(test) { 2 } else { 8 };
-/// The number of steps towards the next version, after which the scan seeks. They cost about as much as a lookup.
+/// The number of steps towards the next version, after which the scan seeks.
 const MAX_STEPS: usize = 16;
-/// The scan ends once it has reached this many more versions by seeking than by stepping.
-const MAX_EXCESS_SEEKS: isize = 2;
+/// What a lookup and a seek cost, in steps of a scan. A seek positions a cursor in every level of RocksDB.
+const LOOKUP_COST: usize = 8;
+const SEEK_COST: usize = 32;
+/// The scan ends once it has cost this much more than the lookups that it has saved.
+const MAX_EXCESS_COST: usize = 2 * (MAX_STEPS + SEEK_COST);
 
 /// The rows of an event that are read already.
 #[derive(Default)]
@@ -47,20 +54,24 @@ impl<'c> Prefetcher<'c> {
         }
     }
 
-    /// Returns the next change with its rows. `loaded_bytes` is the size of the events of the earlier changes.
+    /// Returns the next change with its rows. `loaded` has the events of the earlier changes, of `loaded_bytes` in all.
     ///
     /// # Panics
     /// Panics if no change is left.
     pub(super) fn take(
         &mut self,
         tables: &impl Tables,
+        loaded: &[Arc<WatchEvent>],
         loaded_bytes: usize,
     ) -> Result<(&'c Change, EventRows), TablesError> {
         let rest = &self.changes[self.taken..];
         if self.ahead.len() == 0 && self.taken >= SAMPLE_CHANGES {
-            self.ahead = self
-                .read(tables, &rest[..self.estimate_count(rest, loaded_bytes)])?
-                .into_iter();
+            let changes = &rest[..self.estimate_count(rest, loaded_bytes)];
+            let mut rows: Vec<_> = changes.iter().map(|_| EventRows::default()).collect();
+            if !ends_with_large_values(loaded, tables.large_bytes()) {
+                self.read(tables, changes, &mut rows)?;
+            }
+            self.ahead = rows.into_iter();
         }
 
         self.taken += 1;
@@ -75,10 +86,9 @@ impl<'c> Prefetcher<'c> {
         rest[..fitting(self.max_bytes)].partition_point(|change| change.revision <= last.revision)
     }
 
-    fn read(&self, tables: &impl Tables, changes: &[Change]) -> Result<Vec<EventRows>, TablesError> {
-        let mut rows: Vec<_> = changes.iter().map(|_| EventRows::default()).collect();
+    fn read(&self, tables: &impl Tables, changes: &[Change], rows: &mut [EventRows]) -> Result<(), TablesError> {
         let mut wanted = Vec::with_capacity(changes.len());
-        for (change, rows) in changes.iter().zip(&mut rows) {
+        for (change, rows) in changes.iter().zip(rows) {
             let key = &change.key[..];
             if !change.deleted {
                 wanted.push((key, change.revision, &mut rows.version));
@@ -92,8 +102,14 @@ impl<'c> Prefetcher<'c> {
             wanted.sort_by_key(|(key, revision, _)| (*key, Reverse(*revision)));
             scan(tables, &mut wanted, self.max_bytes)?;
         }
-        Ok(rows)
+        Ok(())
     }
+}
+
+fn ends_with_large_values(events: &[Arc<WatchEvent>], large_bytes: usize) -> bool {
+    let sample = events.iter().rev().take(SAMPLE_CHANGES);
+    let mut versions = sample.flat_map(|event| event.previous().into_iter().chain([&event.kv]));
+    versions.any(|version| version.value.len() >= large_bytes)
 }
 
 /// The key and the revision of a version, and the place for its row.
@@ -107,7 +123,7 @@ fn scan(tables: &impl Tables, wanted: &mut [WantedVersion<'_>], max_bytes: usize
     keys::version_key(&mut end, last_key, *last_revision);
     end.push(0);
 
-    let (mut next, mut bytes, mut steps, mut excess_seeks, mut result) = (0, 0, 0, 0, Ok(()));
+    let (mut next, mut bytes, mut steps, mut cost, mut result) = (0, 0, 0, 0, Ok(()));
     tables.skim(
         &target.clone(),
         Some(&end),
@@ -126,14 +142,17 @@ fn scan(tables: &impl Tables, wanted: &mut [WantedVersion<'_>], max_bytes: usize
                     return ScanStep::Stop;
                 };
                 keys::version_key(&mut target, key, *revision);
-                excess_seeks += if std::mem::take(&mut steps) > MAX_STEPS { 1 } else { -1 };
+                steps = 0;
             }
 
             steps += 1;
-            match steps {
-                ..=MAX_STEPS => ScanStep::Next,
-                _ if excess_seeks >= MAX_EXCESS_SEEKS => ScanStep::Stop,
-                _ => ScanStep::Seek(target.clone()),
+            cost += if steps > MAX_STEPS { SEEK_COST } else { 1 };
+            if cost > next * LOOKUP_COST + MAX_EXCESS_COST {
+                ScanStep::Stop
+            } else if steps > MAX_STEPS {
+                ScanStep::Seek(target.clone())
+            } else {
+                ScanStep::Next
             }
         },
     )?;
