@@ -3,6 +3,7 @@
 use std::{
     net::{Ipv4Addr, TcpListener, UdpSocket},
     path::Path,
+    sync::Arc,
     time::Duration,
 };
 
@@ -41,6 +42,8 @@ pub(super) struct DemoPlan {
     pub(super) sequential: bool,
     /// The quorum systems to measure, in order. The cluster keeps running with the last one.
     pub(super) systems: Vec<PlannedSystem>,
+    /// Keeps other demos off the nodes' ports, which look free until the nodes have started.
+    _reservations: Arc<[UdpSocket]>,
 }
 
 /// A node and the loopback ports on which it will listen.
@@ -118,17 +121,15 @@ impl DemoPlan {
         if total > MAX_NODES {
             bail!("{total} nodes are more than the {MAX_NODES} that fit on one machine");
         }
-        let ports = match args.base_port {
-            Some(base) => fixed_ports(base, total)?,
-            None => consecutive_free_ports(total)
-                .map_or_else(|| free_ports(total), Ok)
-                .context("cannot find free ports on 127.0.0.1")?,
+        let (base, reservations) = match args.base_port {
+            Some(base) => (base, reserve_ports(base, total)?),
+            None => reserve_any_ports(total).context("cannot find free ports on 127.0.0.1; pass --base-port")?,
         };
         let mut nodes = Vec::new();
         for (region, count) in regions.iter().zip(&counts) {
             for number in 1..=*count {
                 let node = NodeId(nodes.len() as u64 + 1);
-                let [peers, clients, http, home] = ports[nodes.len()];
+                let [peers, clients, http, home] = ports_of(base, nodes.len());
                 let name = if *count == 1 {
                     region.clone()
                 } else {
@@ -152,6 +153,7 @@ impl DemoPlan {
             sequential: args.planned || table.is_none(),
             table,
             systems: Vec::new(),
+            _reservations: reservations.into(),
         };
         if args.planned {
             plan.systems = plan.recommended()?;
@@ -349,62 +351,45 @@ fn table(name: &str, regions: &[String]) -> Result<RttTable> {
     Ok(table)
 }
 
-/// Assigns ports counting up from `base`, and checks that each is free.
-fn fixed_ports(base: u16, nodes: usize) -> Result<Vec<[u16; 4]>> {
+/// Returns the peer, client, admin and home port of the node with this index.
+fn ports_of(base: u16, index: usize) -> [u16; 4] {
+    let first = base + index as u16 * PORTS_PER_NODE;
+    [first + 2, first, first + 1, first + 3]
+}
+
+/// Checks that the ports from `base` on are free. Reserves each node's by binding the number of its client port for
+/// UDP, which the node does not use.
+fn reserve_ports(base: u16, nodes: usize) -> Result<Vec<UdpSocket>> {
     let last = usize::from(base) + nodes * usize::from(PORTS_PER_NODE);
     if base < 1024 || last > usize::from(u16::MAX) {
         bail!(
             "--base-port {base} is out of range: {nodes} nodes need the ports {base} to {last}, which must lie between 1024 and 65535"
         );
     }
-    let mut ports = Vec::new();
-    for node in 0..nodes as u16 {
-        let first = base + node * PORTS_PER_NODE;
-        let [peers, clients, http, home] = [first + 2, first, first + 1, first + 3];
+    let mut reservations = Vec::new();
+    for index in 0..nodes {
+        let [peers, clients, http, home] = ports_of(base, index);
         let taken = |port: u16, kind: &str, error: std::io::Error| {
             anyhow!("port {port}/{kind} on 127.0.0.1 cannot be used ({error}); choose another --base-port")
         };
+        reservations.push(UdpSocket::bind(("127.0.0.1", clients)).map_err(|error| taken(clients, "udp", error))?);
         for port in [clients, http, home] {
             TcpListener::bind(("127.0.0.1", port)).map_err(|error| taken(port, "tcp", error))?;
         }
         UdpSocket::bind(("127.0.0.1", peers)).map_err(|error| taken(peers, "udp", error))?;
-        ports.push([peers, clients, http, home]);
     }
-    Ok(ports)
+    Ok(reservations)
 }
 
 /// Finds consecutive free ports below the system's ephemeral range. They are laid out as with `--base-port`, so that a
 /// command that knows one node's port can find the ports of the other nodes.
-fn consecutive_free_ports(nodes: usize) -> Option<Vec<[u16; 4]>> {
+fn reserve_any_ports(nodes: usize) -> Option<(u16, Vec<UdpSocket>)> {
     const BASES: std::ops::Range<u64> = 1_500..3_000;
     (0..20).find_map(|_| {
         let base = BASES.start + random_u64() % (BASES.end - BASES.start);
-        fixed_ports(u16::try_from(base * u64::from(PORTS_PER_NODE)).ok()?, nodes).ok()
+        let base = u16::try_from(base * u64::from(PORTS_PER_NODE)).ok()?;
+        Some((base, reserve_ports(base, nodes).ok()?))
     })
-}
-
-/// Finds arbitrary free ports. All sockets stay open until the last port is found, so that the ports are distinct.
-fn free_ports(nodes: usize) -> Result<Vec<[u16; 4]>> {
-    let mut held = Vec::new();
-    for _ in 0..nodes {
-        let udp = UdpSocket::bind(("127.0.0.1", 0))?;
-        let clients = TcpListener::bind(("127.0.0.1", 0))?;
-        let http = TcpListener::bind(("127.0.0.1", 0))?;
-        let home = TcpListener::bind(("127.0.0.1", 0))?;
-        held.push((udp, clients, http, home));
-    }
-    let mut ports = Vec::new();
-    for (udp, clients, http, home) in &held {
-        let ports_of_node = [
-            udp.local_addr(),
-            clients.local_addr(),
-            http.local_addr(),
-            home.local_addr(),
-        ];
-        let [peers, clients, http, home] = ports_of_node.map(|address| address.map(|address| address.port()));
-        ports.push([peers?, clients?, http?, home?]);
-    }
-    Ok(ports)
 }
 
 #[cfg(test)]
@@ -478,6 +463,14 @@ mod tests {
             plan.commit_cost(&plan.systems[0], &plan.nodes[0]) < Duration::from_millis(5),
             "a row is one region"
         );
+    }
+
+    #[test]
+    fn a_demo_whose_nodes_have_not_started_keeps_its_ports() {
+        let first = plan(&[]).expect("good");
+        let overlapping = first.nodes[4].clients.to_string();
+        let error = plan(&["--base-port", &overlapping]).expect_err("the ports are reserved");
+        assert!(error.to_string().contains("cannot be used"), "{error}");
     }
 
     #[test]
