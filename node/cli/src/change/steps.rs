@@ -18,7 +18,6 @@ use control::steps::{LogProgress, RequestedChange, Step, is_promoted_towards};
 use indicatif::ProgressBar;
 use quorum::{Configuration, Member};
 use serde_json::{Value, json};
-use status::NodeStatus;
 
 use super::membership::{MembershipTracker, StuckKeyspace};
 use super::request;
@@ -236,13 +235,12 @@ impl Reconfiguration<'_> {
         reporter: &mut ProgressReporter,
     ) -> Result<bool> {
         let leader = live.leader().map(|status| status.node);
-        let leads = |status: &NodeStatus| Some(status.node) == leader;
-        let targets = || {
-            live.nodes
-                .iter()
-                .filter(|(endpoint, _)| self.targets.endpoints.contains(endpoint))
-        };
-        let polled = targets().find(|(_, status)| leads(status)).or(targets().next());
+        let targets = live
+            .nodes
+            .iter()
+            .filter(|(endpoint, _)| self.targets.endpoints.contains(endpoint));
+        // A follower with a full disk forwards no change.
+        let polled = targets.min_by_key(|(_, status)| (Some(status.node) != leader, !status.disk.enough));
         let Some((endpoint, _)) = polled else {
             request::check_has_replica(live, self.targets)?;
             reporter.waiting(&format!("no endpoint responds: {}", live.failures.join("; ")));

@@ -82,9 +82,14 @@ async fn a_node_with_a_full_disk_counts_as_unavailable() {
     await_pages(&cluster, &[0, 1, 2], "/metrics", &no_slack).await;
     // Without n2 every write would need n1.
     let removal = ["member", "remove", "n2", "--accept-risk", "one-disk", "--wait", "2s"];
-    let refused = synod(&cluster, &removal).await;
-    let reason = String::from_utf8_lossy(&refused.stderr);
-    assert!(reason.contains("n1 does not vote: its disk is full"), "{reason}");
+    let admin_port = |index: usize| format!("127.0.0.1:{}", cluster.members[index].http);
+    // The leader may be missing from the endpoints, or too slow to respond.
+    for count in [3, 2] {
+        let endpoints = Vec::from_iter((0..count).map(admin_port)).join(",");
+        let refused = synod(&cluster, &[&removal[..], &["--endpoints", &endpoints]].concat()).await;
+        let reason = String::from_utf8_lossy(&refused.stderr);
+        assert!(reason.contains("n1 does not vote: its disk is full"), "{reason}");
+    }
     assert_eq!(cluster.members[2].status().await.expect("it runs").epoch, 1);
 
     simulate_full_disk(&mut cluster, 1);
