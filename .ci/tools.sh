@@ -115,17 +115,24 @@ setup_tests() {
     PYTHONPATH=testing python3 -B -m rig.peer etcdctl >/dev/null
 }
 
+# setup_python_environment NAME REQUIREMENTS: sets ENVIRONMENT to a virtual environment outside the clone.
+setup_python_environment() {
+    ENVIRONMENT=${XDG_CACHE_HOME:-$HOME/.cache}/synod-$1-$(sha256sum "$2" | cut -c 1-12)
+    mkdir -p "${ENVIRONMENT%/*}"
+    (
+        flock 9
+        [ ! -e "$ENVIRONMENT/complete" ] || exit 0
+        python3 -c 'import ensurepip' 2>/dev/null || packages python3-venv
+        say "installing $2"
+        python3 -m venv --clear "$ENVIRONMENT" \
+            && "$ENVIRONMENT/bin/pip" install --quiet --require-hashes -r "$2" \
+            && touch "$ENVIRONMENT/complete"
+    ) 9>"$ENVIRONMENT.lock"
+}
+
 # etcd3gw and aetcd, for the tests of real nodes. Those derive the same directory from the requirements.
 setup_python_clients() {
-    local requirements=node/tests/nodes/clients/python/requirements.txt home
-    home=${XDG_CACHE_HOME:-$HOME/.cache}/synod-python-clients-$(sha256sum "$requirements" | cut -c 1-12)
-    if [ ! -e "$home/complete" ]; then
-        python3 -c 'import ensurepip' 2>/dev/null || packages python3-venv
-        say "installing etcd3gw and aetcd"
-        python3 -m venv --clear "$home" \
-            && "$home/bin/pip" install --quiet --require-hashes -r "$requirements" \
-            && touch "$home/complete"
-    fi
+    setup_python_environment python-clients node/tests/nodes/clients/python/requirements.txt
 }
 
 # Sets OTLP_PYTHON to an interpreter that can receive and decode OTLP.
@@ -163,13 +170,11 @@ setup_seaweedfs() {
     fi
 }
 
-# Tools that check manifests. kubectl is not in Debian as new as needed: it must carry kustomize 5.
+# Tools that check manifests; DEPLOY_TOOLS has those of Python. kubectl is not in Debian as new as needed: it must carry kustomize 5.
 setup_deploy() {
     local missing=()
-    command -v shellcheck >/dev/null || missing+=(shellcheck)
     command -v systemd-analyze >/dev/null || missing+=(systemd)
     command -v etcdctl >/dev/null || missing+=(etcd-client)
-    python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
     [ ${#missing[@]} = 0 ] || packages "${missing[@]}"
     if ! kubectl version --client 2>/dev/null | grep -q 'Kustomize Version: v5'; then
         say "Please install kubectl 1.27 or newer (https://kubernetes.io/docs/tasks/tools/), then try again."
@@ -178,6 +183,8 @@ setup_deploy() {
     setup_helm
     setup_kubernetes
     setup_prometheus
+    setup_python_environment deploy deploy/test/requirements.txt
+    export DEPLOY_TOOLS=$ENVIRONMENT/bin
 }
 
 # Sets PROMETHEUS to a build with Kubernetes discovery, which Debian's lacks. Other checks keep the one in the path.

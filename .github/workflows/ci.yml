@@ -1,4 +1,4 @@
-# Runs `.ci/run` and `./dev test-checkers` in parallel. release.yml calls this workflow, so a release needs both.
+# Runs `.ci/run`, and beside it the model and the mutants. release.yml calls this workflow, so a release needs both.
 name: ci
 
 on:
@@ -22,7 +22,7 @@ jobs:
       matrix:
         include:
           - {name: gate, command: .ci/run}
-          - {name: checkers, command: ./dev test-checkers}
+          - {name: checkers, command: ./dev run sabotage model traces explorations mutants}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:

@@ -18,6 +18,8 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
+          # The recorded passes of the release tier must follow the last release.
+          fetch-depth: 0
           persist-credentials: false
       - run: deploy/package/release check "$GITHUB_REF_NAME"
 

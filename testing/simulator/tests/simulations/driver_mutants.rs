@@ -1,4 +1,4 @@
-//! The simulator detects every mutant of the driver, and shrinks the failure. `./dev test-checkers` runs these tests.
+//! The simulator detects every mutant of the driver, and shrinks the failure. `./dev run mutants` runs these tests.
 
 use simulator::{MUTANTS, Mutant, Plan, Property, recorded, run, shrink};
 

@@ -1,5 +1,5 @@
-//! Simulations of whole clusters. They use only simulated time and no disk, so `./dev test-extended` runs them at a low
-//! priority. `./dev test` runs only the smoke seeds, and `./dev test-checkers` the mutants and the exhaustive
+//! Simulations of whole clusters. They use only simulated time and no disk, so `.ci/run` runs them at a low
+//! priority. `./dev test` runs only the smoke seeds, and `./dev test-release` the mutants and the exhaustive
 //! explorations.
 
 mod driver_mutants;
