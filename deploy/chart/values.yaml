@@ -1,15 +1,12 @@
 # An empty or null value keeps the default, which is that of `topology` if you give one.
 
-# Selects the defaults. "0.8": TLS, client certificates, an admin token, no member changes on the client port, and in one
-# Kubernetes cluster a day of history. "0.7": only the token and the closed client port.
-# Empty means "0.8", unless Helm finds a release of an earlier chart: that keeps its behaviour, and Helm prints its values.
+# The version of the defaults. "0.8", or empty: TLS, client certificates, an admin token, no member changes on the client
+# port, and in one Kubernetes cluster a day of history.
 compatibilityVersion: ""
 
 # A preset of regions, network, quorum system, certificates and storage, such as nested-3x3; NAME/REGION also sets `region`.
 # The other values override it. By default one-cluster: three nodes in this Kubernetes cluster, with nothing specific to a cloud.
 topology: ""
-# Your own manifests instead of a topology: --set-file manifests=FILE, with the output of `kubectl kustomize`.
-manifests: ""
 
 # A new cluster waits for `synod bootstrap`. Only for tests and unattended set-ups: until this time, at most a day ahead, pods
 # with empty disks create a cluster by themselves, and a pod that has lost its disk may vote again. An expired value can stay.
@@ -100,15 +97,14 @@ renewCertificates: ""
 # as in the other topologies. A rotation of the CA needs this.
 existingCA: false
 # For cert-manager in one-cluster: whether it also creates and renews the CA. Otherwise the Job creates one if there is none.
-# Empty: true with compatibilityVersion "0.7". It would replace a CA that it has not created.
+# It would replace a CA that it has not created.
 certManagerCA:
 
 # TLS for the client port, the ports of keyspaces and the admin port.
 tls:
-  # On by default; with compatibilityVersion 0.7 only with `files`, `secret` or `issuerRef`. Without any of those, the
-  # Secret synod-tls comes from the source in `certificates`.
+  # On by default. Without `files`, `secret` or `issuerRef`, the Secret synod-tls comes from the source in `certificates`.
   enabled: null
-  # Whether clients need a certificate of the nodes' CA. On by default with TLS, but not with compatibilityVersion 0.7.
+  # Whether clients need a certificate of the nodes' CA. On by default with TLS.
   requireClientCertificates: null
   # The PEM texts tls.crt, tls.key and ca.crt, for the Secret synod-tls. The README lists the names that the certificate needs.
   files: {}

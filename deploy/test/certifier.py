@@ -74,7 +74,7 @@ def check_job(kubernetes: ApiServer, synod: str) -> None:
         return run_job(kubernetes, template(values), synod, copies)
 
     assert run(copies=3) == LEAVES | {"synod-ca", "synod-operators"}
-    assert run(image="example.com/synod:2", patches={"Job/synod-renewal": {}}) == set()
+    assert run(image="example.com/synod:2") == set()
     assert run(patches={"Job/synod-certifier": {"spec": {"template": {"spec": {"hostNetwork": True}}}}}) == set()
     assert run(addedNodes=[7]) == {"synod-certificates"}
     assert run(tls={"extraNames": ["db.example.com"]}, settings={"listen": {"domain": "kv.test"}}) == {"synod-tls"}
@@ -116,12 +116,6 @@ def check_existing_secrets() -> None:
     objects = json.dumps(template(managed | {"existingCA": True}, running=[nodes, ca, bundle]))
     assert "synod-authority" in objects and "synod-client-root" in objects
     assert "renewBefore" not in objects, "cert-manager would renew in a loop if the issuer shortens the lifetime"
-
-    # An earlier release keeps the Certificate of its CA only if cert-manager has created that.
-    earlier = stored("ConfigMap", "synod-region", {"region": "local"})
-    for annotations in ({}, {"cert-manager.io/certificate-name": "synod-ca"}):
-        ca["metadata"]["annotations"] = annotations
-        assert ("isCA" in json.dumps(template(managed, running=[earlier, ca]))) == bool(annotations)
 
 
 if __name__ == "__main__":

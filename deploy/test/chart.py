@@ -1,7 +1,10 @@
 #!/usr/bin/env python3
 """Checks the Helm chart: against the policy and the schemas, with bad values, and with real nodes.
 
-    chart.py --synod PATH [--quick]      --quick: the schemas of the oldest and the newest Kubernetes only
+    chart.py --synod PATH [--quick]
+
+With --quick, it tries only the oldest and the newest Kubernetes, a third of the pairs of a network and a quorum system,
+and the first samples for the settings.
 """
 
 import argparse
@@ -22,10 +25,10 @@ import chart_access
 import chart_bucket
 import chart_layout
 import chart_settings
+import chart_step
 import check
 import manifests
 import schemas
-import yaml
 from bootstrap import from_now
 from helm import CHART, Object, HelmError, helm, installed, template
 from manifests import Region
@@ -159,11 +162,8 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"image": "registry.acme.test:5000/synod"}, "a version or a digest"),
     ({"terminationGracePeriodSeconds": 30}, "terminationGracePeriodSeconds"),
     ({"image": "synod:latest"}, "a version or a digest"),
-    ({"turn": True}, "turn: pods of 0.1.0"),
-    ({"legacyRollingUpdate": False}, "pods of 0.1.0 are not supported"),
     ({"addedNodes": [3]}, "initial member local-2"),
     ({"settings": {"log": {"levl": "debug"}}}, "there is no log.levl"),
-    ({"settings": {"scrub": {"rest": "1h", "pause": "2h"}}}, "scrub.rest is the old name of scrub.pause"),
     ({"settings": {"listen": {"peers": "0.0.0.0:1"}}}, "is set by the topology"),
     ({"settings": {"system": "majority"}}, "quorumSystem"),
     ({"backup": {"schedule": "daily"}}, "minute, hour"),
@@ -172,11 +172,10 @@ REJECTIONS: list[tuple[Object, str]] = [
     (BACKUP | {"restore": {"a": "a"}, "bootstrapFrom": "."}, "remove restore"),
     (BACKUP | {"restore": {"default": "/etc/passwd"}}, "restore"),
     ({"patches": {"Deployment/synod": {}}}, "there is no Deployment/synod"),
-    ({"manifests": "mine.yaml"}, "--set-file"),
-    ({"manifests": "mine.yaml", "cluster": "orders"}, "omit"),
     *chart_access.REJECTIONS,
     *chart_bucket.REJECTIONS,
     *chart_layout.REJECTIONS,
+    *chart_step.REJECTIONS,
 ]
 
 
@@ -225,35 +224,6 @@ def values_take_effect(made: list[Object]) -> Iterator[str]:
             yield "in the namespace shop, something still names the namespace synod"
 
 
-def old_names_work() -> Iterator[str]:
-    """The old name of a value or setting renders the same objects as the new one, and the new one wins if both are set."""
-
-    def render(values: Object) -> list[Object]:
-        return template(values | {"certificates": "secret", "adminToken": {"value": chart_access.TOKEN}})
-
-    soon, later = from_now(timedelta(minutes=15)), from_now(timedelta(hours=1))
-    cases: list[tuple[Object, Object, Object]] = [
-        ({"founding": soon}, {"bootstrapUntil": soon}, {"bootstrapUntil": later}),
-        ({"founding": soon}, {"bootstrapUntil": soon}, {"bootstrapUntil": ""}),
-        ({"joined": [4]}, {"addedNodes": [4]}, {"addedNodes": []}),
-    ]
-    for old, new, override in cases:
-        if render(old) != render(new) or render(old) == render(override) or render(old | override) != render(override):
-            yield f"{old} is not an alias of {new} that {override} overrides"
-    if render({"founding": later, "bootstrapUntil": soon}) != render({"bootstrapUntil": later}):
-        yield "an earlier bootstrapUntil hides a later founding"
-    renamed = yaml.safe_load((CHART / "files/renamed-settings.yaml").read_text())
-    renamed = {new: old for new, old in renamed.items() if not new.startswith("certificates.")}
-    settings = dict.fromkeys(renamed, "1s") | {"limits.keyspace_scheduling": "off"}
-    if render({"settings": settings}) != render({"settings": {renamed[new]: value for new, value in settings.items()}}):
-        yield "the old and new names of settings render different objects"
-    if render({"turn": None, "legacyRollingUpdate": None}) != render({}):
-        yield "the empty values that --reuse-values carries over have an effect"
-    patched = [render(chart_settings.patch({key: "5s"})) for key in ("hand_back", "failback_delay")]
-    if patched[0] != patched[1]:
-        yield "the old and new names of a variable in a patch render different objects"
-
-
 def refused(values: Object, words: str, running: list[Object]) -> Iterator[str]:
     try:
         template(values, running=running)
@@ -282,12 +252,9 @@ def running_cluster_is_protected() -> Iterator[str]:
     nested = golden("nested-3x3", "eu-west-1").one("ConfigMap", "synod-settings")
     regions = ["ap-northeast-1", "eu-west-1", "us-east-1"]
     yield from refused(chart_access.NESTED | {"regions": regions}, "a different cluster", [nested])
-    outdated = copy.deepcopy(running)
-    del at(outdated, NODE)["livenessProbe"]["terminationGracePeriodSeconds"]
-    yield from refused({}, "upgrade them to 0.7.0 first", [certificates, *outdated])
 
 
-def faults(synod: str, versions: list[str]) -> Iterator[str]:
+def faults(synod: str, quick: bool) -> Iterator[str]:
     helm("lint", "--strict", str(CHART))
     yield from (f"{path} is a symbolic link, which Flux leaves out" for path in CHART.rglob("*") if path.is_symlink())
     with TemporaryDirectory() as directory:
@@ -298,14 +265,15 @@ def faults(synod: str, versions: list[str]) -> Iterator[str]:
     made: list[Object] = []
     yield from policy_holds(synod, made)
     yield from chart_access.faults(synod)
-    yield from chart_layout.faults(synod, made)
-    yield from chart_settings.faults(synod, quick=versions != schemas.VERSIONS)
+    yield from chart_layout.faults(synod, made, quick)
+    yield from chart_settings.faults(synod, quick)
     yield from values_take_effect(made)
+    versions = [schemas.VERSIONS[0], schemas.VERSIONS[-1]] if quick else schemas.VERSIONS
     yield from schemas.faults(schemas.distinct(made), versions)
     for values, words in REJECTIONS:
         yield from refused(values, words, [])
-    yield from old_names_work()
     yield from running_cluster_is_protected()
+    yield from chart_step.faults()
     yield from bootstrap.faults(synod)
 
 
@@ -315,7 +283,7 @@ def main() -> int:
     parser.add_argument("--quick", action="store_true")
     arguments = parser.parse_args()
     count = 0
-    for fault in faults(arguments.synod, [schemas.VERSIONS[0], schemas.VERSIONS[-1]] if arguments.quick else schemas.VERSIONS):
+    for fault in faults(arguments.synod, arguments.quick):
         count += 1
         print(fault, file=sys.stderr)
     print(f"chart: {len(CLUSTERS)} clusters by the policy, {len(REJECTIONS)} bad values, a bootstrap with real nodes: {count} faults")

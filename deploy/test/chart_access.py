@@ -4,14 +4,12 @@ from base64 import b64encode
 from collections.abc import Iterator
 from hashlib import sha256
 
-import yaml
-from chart_bucket import DAILY, DRILL, MANIFESTS, NODE, SNAPSHOT, URL
+from chart_bucket import DAILY, DRILL, NODE, SNAPSHOT, URL
 from helm import HelmError, Object, installed, template
 from manifests import Region
 from quorums import Quorums
 
 PLAIN: Object = {"tls": {"enabled": False}}
-OLD: Object = {"compatibilityVersion": "0.7"}
 CLOSED, CLIENT_CA, HISTORY, TOKEN_FILE = (
     f"{NODE} env SYNOD_{name} value"
     for name in ("ADMIN_CLIENT_PORT_OPERATIONS", "CLIENT_TLS_TRUSTED_CA_FILE", "COMPACTION_KEEP", "ADMIN_TOKEN_FILE")
@@ -35,7 +33,7 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         "Certificate/synod-tls": None, f"{SNAPSHOT} volumes 1 secret": CA_ONLY, f"{DRILL} volumes 1 secret": CA_ONLY,
         f"{DRILL} containers 0 args -1": "--cacert=/etc/synod/tls/ca.crt", "Job/synod-restore spec template spec volumes 1 secret": CA_ONLY,
     }),
-    ({"tls": {"issuerRef": {"name": "own"}, "extraNames": ["10.0.0.9"]}, "settings": {"listen": {"domain": "db.test"}}, "manifests": MANIFESTS}, [], {
+    ({"tls": {"issuerRef": {"name": "own"}, "extraNames": ["10.0.0.9"]}, "settings": {"listen": {"domain": "db.test"}}}, [], {
         "Certificate/synod-tls spec dnsNames -1": "*.db.test", "Certificate/synod-tls spec ipAddresses": ["127.0.0.1", "10.0.0.9"],
         "Certificate/synod-tls spec issuerRef name": "own", f"{NODE} readinessProbe httpGet scheme": "HTTPS",
     }),
@@ -49,8 +47,7 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
     ({}, [], SAFE | {HISTORY: "24h", "Secret/synod-operators": None, "ConfigMap/synod-region data compatibilityVersion": "0.8"}),
     ({"certificates": "cert-manager"}, [], SAFE | {"Certificate/synod-tls spec issuerRef name": "synod-ca"}),
     (NESTED | {"bootstrapUntil": "2020-01-01T00:00:00Z"}, [], SAFE | {HISTORY: None, "Job/synod-certifier": None}),
-    ({"compatibilityVersion": 0.7}, [], SAFE | {CLIENT_CA: None, HISTORY: None, f"{NODE} env ETCDCTL_CACERT": None}),
-    (OLD | {"tls": {"secret": "own"}}, [], {CLIENT_CA: None, f"{NODE} readinessProbe httpGet scheme": "HTTPS"}),
+    ({"tls": {"secret": "own", "requireClientCertificates": False}}, [], {CLIENT_CA: None, f"{NODE} readinessProbe httpGet scheme": "HTTPS"}),
     (PLAIN, [], SAFE | {CLIENT_CA: None, f"{NODE} env SYNOD_ADVERTISE_CLIENT_URL value": "http://synod.synod.svc:2379"}),
     ({"settings": {"compaction": {"mode": "revisions"}, "admin": {"client_port_operations": True}}}, [], {HISTORY: None, CLOSED: "true"}),
     ({"settings": {"compaction": {"keep": "1h"}}}, [], {HISTORY: "1h", f"{NODE} env SYNOD_COMPACTION_MODE value": "age"}),
@@ -65,7 +62,6 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
     ({}, [], {"ClusterRole/synod-zones-synod": None, f"{NODE} env SYNOD_ADVERTISE_ZONE name": "SYNOD_ADVERTISE_ZONE"}),
     ({"settings": {"listen": {"keyspaces": f"{ORDERS}, private=127.0.0.1:2480"}}}, [], OPEN),
     ({"patches": {"StatefulSet/synod": PORT_PATCH, "Service/synod": {"spec": {"ports": [{"name": "orders", "port": 2479}]}}}}, [], OPEN),
-    ({"manifests": MANIFESTS.replace("[listen]\n", f'[listen]\n    keyspaces = "{ORDERS}"\n')}, [], OPEN),
 ]
 REJECTIONS: list[tuple[Object, str]] = [
     ({"tls": {"enabled": False, "requireClientCertificates": True}}, "need tls.enabled"),
@@ -101,7 +97,6 @@ def keyspace_ports_stay_limited() -> Iterator[str]:
         ("a closed client port", patch(rule(port=7480)), [], []),
         ("a range in a patch", patch(rule(port=2379, endPort=2500)), [], []),
         ("a patch of the ports' policy", patch(tenant, "synod-keyspaces"), [policy(tenant)], [tenant]),
-        ("a policy in the manifests", {"manifests": f"{MANIFESTS}\n---\n{yaml.safe_dump(policy(tenant))}"}, [], []),
         ("unrelated policies", {}, [policy(tenant, "mail", app="mail"), policy(rule(port=2479, protocol="UDP"))], [clients]),
         ("generated policies", {}, [policy(clients, "synod-keyspaces"), policy(clients, "synod-keyspace-ports")], [clients]),
     ]
@@ -123,19 +118,6 @@ def keyspace_ports_stay_limited() -> Iterator[str]:
         if item["kind"] == "NetworkPolicy" and item["metadata"]["name"] != "synod-keyspaces":
             if any({"port": 7400, "protocol": "TCP"} in entry["ports"] for entry in item["spec"].get("ingress", [])):
                 yield f"{item['metadata']['name']} exposes a keyspace on the port of the host probes"
-
-    # A user's manifests need not admit host probes.
-    for admits_probes in (True, False):
-        own = Region.load("", "", MANIFESTS)
-        rules = own.one("NetworkPolicy", "synod")["spec"]["ingress"]
-        rules[0]["from"].append({"ipBlock": {"cidr": "10.7.0.0/16"}})
-        if not admits_probes:
-            rules[0]["ports"].remove({"port": 7400, "protocol": "TCP"})
-        rules.insert(0, tenant)
-        objects = template({"manifests": yaml.safe_dump_all(own.objects), "peerRanges": ["10.8.0.0/16"], "monitoring": {"namespace": "watch"}})
-        found = Region("", "", objects).one("NetworkPolicy", "synod")["spec"]["ingress"]
-        if found[::2] != rules[::2] or found[1]["from"][1:] != [{"ipBlock": {"cidr": "10.8.0.0/16"}}]:
-            yield f"the values change the wrong rules of the manifests: {found}"
 
 
 def runbook_links_follow_the_value() -> Iterator[str]:

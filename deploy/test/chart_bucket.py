@@ -1,6 +1,6 @@
 """Checks the chart's value `continuousBackup`."""
 
-from helm import CHART, Object, helm
+from helm import Object
 
 URL = "s3://backups/synod"
 BUCKET: Object = {"url": URL, "secret": "synod-bucket"}
@@ -14,9 +14,6 @@ SNAPSHOT = "CronJob/synod-backup spec jobTemplate spec template spec"
 DAILY: Object = {"schedule": "0 3 * * *"}
 RECIPIENTS = ["age1" + "q" * 58, "age1" + "p" * 58]
 ENCRYPTED: Object = BUCKET | {"recipients": RECIPIENTS, "drill": DAILY | {"identitySecret": "keys"}}
-# Like the manifests that `manifests` adopts, these have no TLS.
-MANIFESTS = helm("template", "synod", str(CHART), "--namespace=synod", "--no-hooks", "--kube-version=1.30.0",
-                 "--set=topology=nested-3x3/eu-west-1,compatibilityVersion=0.7")
 
 # As EFFECTS and REJECTIONS in chart.py.
 EFFECTS: list[tuple[Object, list[str], Object]] = [
@@ -25,7 +22,7 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         f"{NODE} env SYNOD_BACKUP_KEEP value": "30d", f"{NODE} env SYNOD_BACKUP_URL value": URL,
         EGRESS: [{"ports": [{"port": 9000, "protocol": "TCP"}]}], "CronJob/synod-backup": None,
     }),
-    ({"continuousBackup": {"url": URL, "serviceAccountAnnotations": ROLE, "egress": RULES}, "manifests": MANIFESTS}, [], {
+    ({"continuousBackup": {"url": URL, "serviceAccountAnnotations": ROLE, "egress": RULES}}, [], {
         "ServiceAccount/synod metadata annotations": ROLE | WAVE, EGRESS: RULES, f"{NODE} envFrom": None, f"{NODE} env SYNOD_BACKUP_URL value": URL,
     }),
     ({"settings": {"backup": {"url": URL}}, "continuousBackup": None}, [], {f"{EGRESS} 0 ports 0 port": 443}),
@@ -37,8 +34,9 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         f"{NODE} env -2 name": "SYNOD_ADMIN_TOKEN_FILE", f"{DRILL} volumes identity secret secretName": "keys",
         f"{DRILL} containers 0 envFrom 0 secretRef name": "synod-bucket", "NetworkPolicy/synod-drill spec ingress 0 ports 0 port": 7480,
     }),
-    ({"continuousBackup": {"url": URL, "drill": DAILY | {"size": "5Gi", "flags": ["--skip=cache"]}}, "manifests": MANIFESTS}, [], {
-        f"{DRILL} containers 0 args 7": "--endpoints=synod-2.synod-peers.synod.svc:7480", f"{DRILL} containers 0 args -1": "--skip=cache",
+    ({"continuousBackup": {"url": URL, "drill": DAILY | {"size": "5Gi", "flags": ["--skip=cache"]}}}, [], {
+        f"{DRILL} containers 0 args 7": "--endpoints=https://synod-2.synod-peers.synod.svc:7480",
+        f"{DRILL} containers 0 args -1": "--skip=cache",
         f"{DRILL} volumes 0 emptyDir sizeLimit": "5Gi", "NetworkPolicy/synod-drill spec policyTypes": ["Ingress"],
     }),
     ({"continuousBackup": {"recipients": RECIPIENTS}, "backup": {"schedule": "0 3 * * *"}}, [], {

@@ -11,16 +11,16 @@ import json
 import subprocess
 import sys
 import threading
-import tomllib
 from base64 import b64decode
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import TemporaryDirectory, mkdtemp
 
 import chart_layout
+import chart_step
 import yaml
 from helm import CHART, HelmError, Object, helm, parse
 from rig.apiserver import ApiServer, standalone, wait_for
@@ -44,6 +44,7 @@ VALUES: Object = {
 }
 BOOTSTRAP: Object = {"bootstrapUntil": f"{datetime.now(UTC) + timedelta(hours=1):%FT%TZ}"}
 CRL = "-----BEGIN X509 CRL-----\n{}\n-----END X509 CRL-----\n"
+RELEASE_0_7_0 = "eb716fb0"
 # Helm stores a release in one Secret of at most 1 MiB.
 MAX_RELEASE_BYTES = 512 * 1024
 
@@ -76,9 +77,9 @@ class Release:
             given=json.dumps(values),
         )
 
-    def rejection(self, values: Object) -> str:
+    def rejection(self, values: Object, *options: str) -> str:
         try:
-            self.apply(values)
+            self.apply(values, *options)
         except HelmError as error:
             return str(error)
         return ""
@@ -159,28 +160,61 @@ def combinations_are_accepted(kubernetes: ApiServer) -> Iterator[str]:
         yield f"the API server rejects a combination of network and quorum system: {done.stderr}"
 
 
-def released_chart_upgrades(kubernetes: ApiServer, directory: Path) -> Iterator[str]:
-    try:
-        released = released_deploy(directory) / "chart"
-    except subprocess.CalledProcessError:
-        print("LEFT OUT: this clone does not have the commit of the release", file=sys.stderr)
-        return
+def released_chart_upgrades(kubernetes: ApiServer, released: Path) -> Iterator[str]:
     for name, topology in yaml.safe_load((released / "files/topologies.yaml").read_text()).items():
         release = Release(kubernetes, name)
         values = {"topology": f"{name}/{topology['regions'][-1]['name']}", "image": "synod:1"} | BOOTSTRAP
+        values["adminToken"] = {"value": "a" * 16}
         release.apply(values, chart=released)
         kubernetes.call("PATCH", f"{release.stateful_set}/status", {"status": {"replicas": 1, "readyReplicas": 1}})
         settings = f"/api/v1/namespaces/{name}/configmaps/synod-settings"
-        before = kubernetes.call("GET", settings)["data"]["synod.toml"].replace("\nauthority = ", "\nca_file = ")
+        before = kubernetes.call("GET", settings)["data"]
         # The first upgrade lacks the defaults of newer values.
-        notes = release.apply({}, "--reuse-values")
+        release.apply({}, "--reuse-values")
         release.apply(values)
-        release.apply(values | yaml.safe_load(notes.partition("alone describes it:\n\n")[2].partition("\n\n")[0]))
-        after = kubernetes.call("GET", settings)["data"]["synod.toml"]
-        # The renamed variables and flags change the StatefulSet once.
-        if release.generation() != 2 or tomllib.loads(after) != tomllib.loads(before):
-            yield f"{name}: upgrades with the old values change the settings, or do not restart the pods exactly once"
+        if release.generation() != 1 or kubernetes.call("GET", settings)["data"] != before:
+            yield f"{name}: upgrades with the old values change the settings, or restart the pods"
         release.helm("rollback", "synod", "1")
+
+
+def earlier_installation_needs_the_step(release: Release, earlier: Path, released: Path) -> Iterator[str]:
+    """An open installation of 0.7.0, whose values have only ever been reused."""
+
+    def variables() -> Object:
+        return chart_step.variables([release.kubernetes.call("GET", release.stateful_set)])
+
+    release.apply({"image": "synod:1", "certificates": "secret"}, chart=earlier)
+    release.kubernetes.call("PATCH", f"{release.stateful_set}/status", {"status": {"replicas": 3, "readyReplicas": 3}})
+    if "the chart of 0.8.0" not in release.rejection({}, "--reuse-values"):
+        yield "a release of 0.7.0 is upgraded directly"
+    release.apply({}, "--reuse-values", chart=released)
+    before, generation = variables(), release.generation()
+
+    if "helm get notes" not in release.rejection({}, "--reuse-values"):
+        yield "a release with detected defaults is upgraded without the step"
+    noted = chart_step.noted_values(release.helm("get", "notes", "synod"))
+    step = chart_step.named_values(release.rejection(noted, "--reuse-values"))
+    if release.generation() != generation:
+        yield "a rejected upgrade changes the StatefulSet"
+    release.apply(chart_step.merge(noted, step), "--reuse-values")
+    release.apply({}, "--reuse-values")
+    if variables() != before:
+        yield f"the step changes {before} to {variables()}"
+
+    release.helm("rollback", "synod", "2")
+    if variables() != before or "helm get notes" not in release.rejection({}, "--reuse-values"):
+        yield "a rollback to before the step changes the behaviour, or lets the next upgrade skip the step"
+
+
+def upgrade_faults(kubernetes: ApiServer, directory: Path) -> Iterator[str]:
+    try:
+        released = released_deploy(Path(mkdtemp(dir=directory))) / "chart"
+        earlier = released_deploy(Path(mkdtemp(dir=directory)), RELEASE_0_7_0) / "chart"
+    except subprocess.CalledProcessError:
+        print("LEFT OUT: this clone does not have the commit of the release", file=sys.stderr)
+        return
+    yield from earlier_installation_needs_the_step(Release(kubernetes, "earlier"), earlier, released)
+    yield from released_chart_upgrades(kubernetes, released)
 
 
 def helm_installs_what_it_renders(kubernetes: ApiServer, synod: Path, directory: Path) -> Iterator[str]:
@@ -316,7 +350,7 @@ def main() -> int:
             *secrets_follow_the_values(Release(kubernetes, "shop"), synod, Path(name)),
             *helm_installs_what_it_renders(kubernetes, synod, Path(name)),
             *combinations_are_accepted(kubernetes),
-            *released_chart_upgrades(kubernetes, Path(name)),
+            *upgrade_faults(kubernetes, Path(name)),
         ]
     for fault in faults:
         print(fault, file=sys.stderr)

@@ -43,7 +43,6 @@ CERTIFICATE_FLAGS = ["--set=certificates.cert_file=node.pem", "--set=certificate
 POD = "StatefulSet/synod spec template spec"
 BACKUP = "CronJob/synod-backup spec jobTemplate spec template spec"
 DASHBOARD = "ConfigMap/synod-dashboard-overview"
-MANIFESTS = (CHART.parent / "rendered/one-cluster/local/synod.yaml").read_text()
 # As in chart.py: values, Helm options, and the expected content at paths in the objects.
 EFFECTS: list[tuple[Object, list[str], Object]] = [
     (
@@ -135,11 +134,6 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
             f"{DASHBOARD}-shop metadata labels grafana_dashboard": None,
         },
     ),
-    (
-        {"monitoring": {"dashboards": True, "dashboardNamespace": "grafana"}, "manifests": MANIFESTS},
-        [],
-        {f"{DASHBOARD} metadata namespace": "grafana"},
-    ),
 ]
 
 REJECTIONS: list[tuple[Object, str]] = [
@@ -161,7 +155,6 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"quorumSystem": "weighted 2/3 of (1=3, local-1, 3)"}, "2 + 3 must exceed all 5 votes"),
     ({"topology": "weighted-2-2-1/b", "regions": [{"name": "a", "nodes": 3}, "b"]}, "two nodes in the first region"),
     (UNEVEN | {"topology": "grid-3x3"}, "the only node of ap-1 would commit alone"),
-    ({"manifests": MANIFESTS, "network": "mcs"}, "omit"),
     (MCS | {"removedNodes": [6]}, "only the last pods of eu-1 can go. Its nodes are [3,4,5,6,7]"),
     (MCS | {"removedNodes": [8]}, "only the last pods of eu-1"),
     ({"removedNodes": [1, 2, 3, 4]}, "only the last pods of local"),
@@ -175,10 +168,10 @@ REJECTIONS: list[tuple[Object, str]] = [
 ]
 
 
-def combinations() -> Iterator[tuple[Object, list[Object]]]:
-    """The values and the objects of every network with every quorum system."""
-    for network, (needed, _) in NETWORKS.items():
-        for system in SYSTEMS:
+def combinations(quick: bool = False) -> Iterator[tuple[Object, list[Object]]]:
+    """The values and the objects of every network with every quorum system, or with `quick` every third one."""
+    for index, (network, (needed, _)) in enumerate(NETWORKS.items()):
+        for system in SYSTEMS[index % 3 :: 3] if quick else SYSTEMS:
             values = system | needed | {"network": network}
             yield values, template(values)
 
@@ -201,9 +194,9 @@ def node_error(synod: str, text: str, node: str) -> str:
     return done.stdout + done.stderr if done.returncode else ""
 
 
-def networks_and_systems_are_independent(synod: str, made: list[Object]) -> Iterator[str]:
+def networks_and_systems_are_independent(synod: str, made: list[Object], quick: bool) -> Iterator[str]:
     systems: dict[str, str] = {}
-    for values, objects in combinations():
+    for values, objects in combinations(quick):
         made += objects
         text, network = settings_text(objects), values.pop("network")
         settings = tomllib.loads(text)
@@ -298,8 +291,8 @@ def dashboards_are_complete() -> Iterator[str]:
         yield "the chart's dashboards differ from those in dashboards/; run deploy/policy/check.py --write"
 
 
-def faults(synod: str, made: list[Object]) -> Iterator[str]:
-    yield from networks_and_systems_are_independent(synod, made)
+def faults(synod: str, made: list[Object], quick: bool) -> Iterator[str]:
+    yield from networks_and_systems_are_independent(synod, made, quick)
     yield from unsafe_system_writes_nothing(synod)
     yield from running_pods_keep_valid_settings()
     yield from added_region_has_the_same_settings()

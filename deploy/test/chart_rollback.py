@@ -13,16 +13,15 @@ from tempfile import TemporaryDirectory
 
 from chart_install import completing_jobs
 from rig.apiserver import ApiServer, standalone
-from rig.repository import ROOT, manual, released_deploy
+from rig.repository import ROOT, released_deploy
 
 FIRST, SECOND, THIRD = (letter * 16 for letter in "abc")
 INSTALL = "helm -n synod install synod --create-namespace --set certificates=secret"
 UPGRADE = "helm -n synod upgrade synod deploy/chart --reuse-values"
 ROLLBACK = "helm -n synod rollback synod"
-CHART_MANUAL = "deploy/chart/README.md"
 REPLACE = f"kubectl -n synod patch secret synod-operators -p 'stringData: {{token: {THIRD}}}'"
 READ = "kubectl -n synod get secret synod-operators -o jsonpath={.data.token} | base64 -d"
-REMOVE = "helm -n synod uninstall synod; kubectl -n synod delete secret/synod-operators configmap/synod-security --ignore-not-found"
+REMOVE = "helm -n synod uninstall synod; kubectl -n synod delete secret synod-operators --ignore-not-found"
 
 # Commands, and the token after them.
 Steps = list[tuple[str, str]]
@@ -40,14 +39,19 @@ def steps_from_release(directory: Path) -> Steps:
     except subprocess.CalledProcessError:
         print("LEFT OUT: this clone does not have the commit of the release", file=sys.stderr)
         return []
-    ca = "kubectl -n synod create secret generic synod-ca --from-literal=tls.key=old"
-    derived = f"{REMOVE}; {ca}; {INSTALL} {chart} --set topology=five-node-2-2-1/us-east-1"
+    released = f"{REMOVE}; {INSTALL} {chart} --set adminToken.value={FIRST}"
+    step = "--set compatibilityVersion=0.8,tls.enabled=false"
+    step += ",settings.compaction.mode=off,settings.compaction.early=false"
+    rejected = f"({UPGRADE} 2>&1 || true) | grep docs/upgrading.md"
+    # Charts up to 0.7.0 have left this key beside a token that they derived from the CA's key.
+    hashed = f"stringData: {{derived-hash: {sha256(FIRST.encode()).hexdigest()}}}"
+    derived = f"kubectl -n synod patch secret synod-operators -p '{hashed}'"
     return [
-        (f"{REMOVE}; {INSTALL} {chart} --set adminToken.value={FIRST}; {UPGRADE}; {ROLLBACK}", FIRST),
-        (f"{manual(CHART_MANUAL, 'owner=helm')}{REPLACE}; {UPGRADE}; {ROLLBACK}", THIRD),
-        (f"{UPGRADE} --set adminToken.value={SECOND}; {ROLLBACK}", SECOND),
-        (f"{derived}; {UPGRADE} | grep 'token is derived'", sha256(b"admin token of example: old").hexdigest()),
-        (f"{UPGRADE} --set adminToken.value={FIRST} | (! grep 'token is derived')", FIRST),
+        (f"{released}; {UPGRADE}; {ROLLBACK}", FIRST),
+        (f"{UPGRADE} --set adminToken.value={SECOND}; {ROLLBACK}; {UPGRADE}", SECOND),
+        (f"{released} --set compatibilityVersion=0.7; {rejected}", FIRST),
+        (f"{derived}; {UPGRADE} {step} | grep 'token is derived'; {ROLLBACK}; {rejected}", FIRST),
+        (f"{UPGRADE} {step} --set adminToken.value={SECOND} | (! grep 'token is derived'); {ROLLBACK}", SECOND),
     ]
 
 

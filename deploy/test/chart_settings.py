@@ -23,6 +23,8 @@ COMBINATIONS: list[Object] = [
     {"client_tls.min_version": "TLS1.3"},
     {"client_tls.cert_file": "a", "client_tls.key_file": "b", "client_tls.client_cert_auth": "true"},
 ]
+# The chart's defaults would add settings that the node is not given.
+WITHOUT_DEFAULTS: Object = {"tls": {"enabled": False}, "topology": "four-node-2-2/eu-west-1"}
 # The node's errors about a combination of settings.
 CONFLICTS = "three heartbeats|a request of limits"
 
@@ -43,7 +45,7 @@ def patch(settings: Object) -> Object:
 def chart_error(settings: Object) -> str:
     """Sets them with a patch, because the checks of other values would stop at the first error."""
     try:
-        template(patch(settings) | {"compatibilityVersion": "0.7"})
+        template(patch(settings) | WITHOUT_DEFAULTS)
     except HelmError as error:
         return str(error)
     return ""

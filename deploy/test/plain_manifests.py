@@ -15,15 +15,12 @@ from tempfile import TemporaryDirectory
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "policy"))
 
 import manifests
-import yaml
 from chart_install import define_custom_kinds
 from rig.apiserver import standalone
 from rig.repository import manual, released_deploy
 
 PAGE = "docs/reference/kustomize.md"
 STATEFUL_SET = "/apis/apps/v1/namespaces/synod/statefulsets/synod"
-# The manual of the last release has its users create this ConfigMap.
-SECURITY = {"client_port_operations": "false", "SYNOD_OPERATORS_TOKEN_FILE": "/etc/synod/default-token/token"}
 
 
 class User:
@@ -49,10 +46,10 @@ class User:
         return self.kubernetes.call("GET", STATEFUL_SET)["metadata"]["generation"]
 
     def installation(self):
-        """Everything that a move must keep. Fails if an applied object is gone."""
+        """Everything that an upgrade must keep. Fails if an applied object is gone."""
         region = manifests.Region("", "", json.loads(self.run("kubectl get -f applied.yaml -o json"))["items"])
-        variables = region.environment(0, {"synod-security": SECURITY})
-        token = variables.get("SYNOD_ADMIN_TOKEN_FILE") or variables["SYNOD_OPERATORS_TOKEN_FILE"]
+        variables = region.environment(0)
+        token = variables["SYNOD_ADMIN_TOKEN_FILE"]
         volumes = {volume["name"]: volume for volume in region.pod["volumes"]}
         mounts = {mount["mountPath"]: volumes.get(mount["name"]) for mount in region.container["volumeMounts"]}
         policy = region.find("NetworkPolicy", "synod")
@@ -91,39 +88,22 @@ def overlay_works(user):
     user.run("kubectl -n synod delete statefulset,job,service,configmap --all")
 
 
-def move_keeps_installation(user, old, is_adopted_first):
-    values = yaml.safe_load(manual(PAGE, "compatibilityVersion")) | {"topology": f"{old.parent.name}/{old.stem}"}
-    if "kind: Certificate" in old.read_text():
-        values["certificates"] = "cert-manager"
-    (user.directory / "values.yaml").write_text(json.dumps(values))
-    (user.directory / "applied.yaml").write_text(old.read_text())
+def upgrade_keeps_installation(user, released, topology):
+    """The last release's preset gets the present rendering, and then moves to Helm."""
+    region = manifests.regions(topology)[-1]
+    (user.directory / "values.yaml").write_text(json.dumps({"topology": f"{topology}/{region}"}))
+    (user.directory / "applied.yaml").write_text((released / "rendered" / topology / region / "synod.yaml").read_text())
     user.run("kubectl apply -f applied.yaml")
-    user.kubernetes.call("POST", "/api/v1/namespaces/synod/configmaps", named("synod-security") | {"data": SECURITY})
     before = user.installation()
 
-    if is_adopted_first:
-        user.follow("manifests=applied.yaml")
-    else:
-        user.follow("kubectl diff")
-        user.follow("--dry-run=server")
-        user.follow("--server-side=false -f values.yaml")
+    user.run(f"kubectl apply -f {manifests.golden(topology, region)}")
+    generation = user.generation()
+    user.follow("--take-ownership")
 
     after = user.installation()
-    assert after == before, f"{values['topology']}: {[(before[k], after[k]) for k in before if before[k] != after[k]]}"
-    assert user.generation() == 2, f"{values['topology']}: the pods restart {user.generation() - 1} times"
+    assert after == before, f"{topology}: {[(before[k], after[k]) for k in before if before[k] != after[k]]}"
+    assert user.generation() == generation, f"{topology}: the move to Helm restarts the pods"
     user.run("helm -n synod uninstall synod --no-hooks; kubectl -n synod delete configmap --all")
-
-
-def adoption_keeps_backups(user, old):
-    """Values that forget the backups do not delete their claim."""
-    (user.directory / "applied.yaml").write_text(old.read_text())
-    user.run("kubectl apply -f applied.yaml; kubectl -n synod annotate pvc synod-backups helm.sh/resource-policy-")
-    values = yaml.safe_load((user.directory / "values.yaml").read_text())
-    values |= {"region": old.stem, "backup": {"enabled": False}, "compatibilityVersion": "0.8"}
-    (user.directory / "values.yaml").write_text(json.dumps(values))
-    user.follow("manifests=applied.yaml")
-    claim = user.kubernetes.call("GET", "/api/v1/namespaces/synod/persistentvolumeclaims/synod-backups")
-    assert "deletionTimestamp" not in claim["metadata"], "the claim with the backups is deleted"
 
 
 def named(name):
@@ -142,14 +122,10 @@ def main():
 
         kubernetes.call("POST", "/api/v1/namespaces/synod/secrets", named("synod-operators"))
         (user.directory / "released").mkdir()
-        rendered = released_deploy(user.directory / "released") / "rendered"
+        released = released_deploy(user.directory / "released")
         for topology in manifests.topologies():
-            old = rendered / topology / f"{manifests.regions(topology)[-1]}.yaml"
-            move_keeps_installation(user, old, is_adopted_first=False)
-        for old in ("one-cluster/local.yaml", "nested-3x3/us-east-1.yaml"):
-            move_keeps_installation(user, rendered / old, is_adopted_first=True)
-        adoption_keeps_backups(user, rendered / "nested-3x3/ap-northeast-1.yaml")
-    print("plain manifests: an overlay applies, and every topology of the last release moves to the chart")
+            upgrade_keeps_installation(user, released, topology)
+    print("plain manifests: an overlay applies, and every topology of the last release upgrades and moves to Helm")
 
 
 if __name__ == "__main__":

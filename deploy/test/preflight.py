@@ -21,6 +21,7 @@ from helm import CHART, helm, parse
 from manifests import Region
 from pod import Pod, addresses_of, readable_by_all, wait_for
 from rig.apiserver import standalone
+from rig.repository import released_deploy
 
 
 class JobPod(Pod):
@@ -58,12 +59,14 @@ def check(synod, folder, pods):
     init = "init shop --kubernetes --image synod:1 --network mcs --region eu=3 --region us=1"
     subprocess.run([synod, *init.split()], cwd=folder, check=True, stdout=subprocess.DEVNULL)
 
-    def render(region="eu", hooks="--no-hooks=false", **changes):
+    def render(region="eu", hooks="--no-hooks=false", chart=CHART, **changes):
         files = [yaml.safe_load((folder / f"shop/{region}/{name}.yaml").read_text()) for name in ("values", "secrets")]
         values = json.dumps(files[0] | files[1] | changes)
-        return parse(helm("template", "synod", str(CHART), "-nsynod", "-f-", hooks, given=values))
+        return parse(helm("template", "synod", str(chart), "-nsynod", "-f-", hooks, given=values))
 
-    regions = [Region("", name, render(name, "--no-hooks")) for name in ("eu", "us")]
+    # The nodes run with the objects of the last release's chart, which lacks adminToken.hashOnly.
+    released, token = released_deploy(folder) / "chart", {"value": (folder / "shop/admin.token").read_text()}
+    regions = [Region("", name, render(name, "--no-hooks", released, adminToken=token)) for name in ("eu", "us")]
     addresses, names = addresses_of(regions, 77)
     live, stored = regions[0].objects, secrets_of(regions[0].objects)
 
@@ -95,8 +98,12 @@ def check(synod, folder, pods):
     expect(1, "runs here, but the pods would be us-N", render("us"), secrets=secrets_of(regions[1].objects))
     appended = [{"name": name, "nodes": nodes} for name, nodes in (("eu", 3), ("us", 1), ("ap", 1))]
     expect(1, "among them ap-0", render(regions=appended, quorumSystem="majority"))
-    earlier = [{"kind": "ConfigMap", "metadata": {"name": "synod-region"}, "data": {"region": "eu"}}]
-    expect(1, 'compatibilityVersion: "0.7"', render(compatibilityVersion=""), installed=earlier)
+    record = {"region": "eu", "compatibilityVersion": "0.7"}
+    earlier = [{"kind": "ConfigMap", "metadata": {"name": "synod-region"}, "data": record}]
+    for skipped in render(compatibilityVersion=""), render(tls={"enabled": True}):
+        expect(1, "docs/upgrading.md", skipped, installed=earlier)
+        expect(0, "may proceed", skipped)
+    expect(0, "may proceed", same, installed=earlier)
     renumbered = JobPod(same, live, folder, synod)
     renumbered.prepare(stored, names)
     renumbered.environment["SYNOD_PREFLIGHT_NODES"] = "1,2,7"

@@ -4,10 +4,8 @@
   {{- $values := (first .).Values }}
   {{- $config := last . }}
   {{- $settings := $config.settings }}
-  {{- $given := mergeOverwrite (deepCopy ($values.tls | default dict)) ($config.missingValues.tls | default dict) }}
-  {{- $isStrict := eq $config.compatibilityVersion "0.8" }}
-  {{- $byDefault := or $isStrict $given.secret $given.issuerRef $given.files }}
-  {{- if ternary $given.enabled $byDefault (kindIs "bool" $given.enabled) }}
+  {{- $given := $values.tls | default dict }}
+  {{- if ternary $given.enabled true (kindIs "bool" $given.enabled) }}
     {{- $tls := dict "secret" ($given.secret | default "synod-tls") "extraNames" $given.extraNames }}
     {{- $_ := set $tls "caSecret" ($given.caSecret | default $tls.secret) }}
     {{- if $given.issuerRef }}
@@ -15,7 +13,7 @@
     {{- else if $given.secret }}
     {{- else if or $given.files $config.certificates.fromValues }}
       {{- $_ := set $tls "fromValues" true }}
-    {{- else if and (eq $config.certificates.source "cert-manager") (not $config.missingValues.tls) }}
+    {{- else if eq $config.certificates.source "cert-manager" }}
       {{- $_ := set $tls "issuerRef" (dict "kind" "Issuer" "name" "synod-ca") }}
     {{- else }}
       {{- /* The certifier creates synod-tls, or else the user. */}}
@@ -29,7 +27,7 @@
     {{- end }}
 
     {{- $isChosen := kindIs "bool" $given.requireClientCertificates }}
-    {{- if ternary $given.requireClientCertificates $isStrict $isChosen }}
+    {{- if ternary $given.requireClientCertificates true $isChosen }}
       {{- $_ := merge $settings (dict "client_tls.trusted_ca_file" "/etc/synod/certificates/ca.pem") }}
     {{- end }}
     {{- $isOptional := eq (get $settings "client_tls.client_cert_auth") "false" }}
@@ -51,17 +49,11 @@
   {{- end }}
 
   {{- /* The settings file gives only the first client URLs. The variable corrects them when TLS is turned on or off. */}}
-  {{- if or $config.tls $config.addedPod (and (not $values.manifests) (kindIs "bool" $given.enabled)) }}
+  {{- if not (hasKey $settings "advertise.client_url") }}
     {{- $address := printf "synod.%s.svc:2379" $config.namespace }}
     {{- if eq $config.network "host-network" }}{{ $address = printf "synod-$(POD_INDEX).%s.%s:2379" $config.region $config.domain }}{{ end }}
-    {{- range $config.members }}
-      {{- if and .client_url (eq .name (print $config.region "-0")) }}
-        {{- $address = (urlParse .client_url).host | replace "synod-0." "synod-$(POD_INDEX)." | replace (printf ".%s.svc" $config.origin) (printf ".%s.svc" $config.namespace) }}
-      {{- end }}
-    {{- end }}
-    {{- if not (or (hasKey $settings "advertise.client_url") (contains "SYNOD_ADVERTISE_CLIENT_URL" $values.manifests)) }}
-      {{- $_ := set $settings "advertise.client_url" (print (ternary "https://" "http://" (hasKey $settings "client_tls.cert_file")) $address) }}
-    {{- end }}
+    {{- $scheme := ternary "https://" "http://" (hasKey $settings "client_tls.cert_file") }}
+    {{- $_ := set $settings "advertise.client_url" (print $scheme $address) }}
   {{- end }}
 {{- end }}
 
@@ -78,12 +70,11 @@ certifier (.createsToken), or from the user. With .mountsTokenHash, the nodes ge
     {{- fail "adminToken.value: with existingSecret, put the token into the Secret synod-operators instead" }}
   {{- end }}
   {{- $hasOwnFile := or (hasKey $config.settings "admin.token_file") (regexMatch "SYNOD_\\w+_TOKEN_FILE" $patches) }}
-  {{- $byDefault := and $config.compatibilityVersion (not $hasOwnFile) (not $config.missingValues.adminToken) }}
   {{- if and (kindIs "bool" $given.enabled) (not $given.enabled) }}
     {{- if $config.token }}
       {{- fail "adminToken.enabled: the operator, restores, drills and backups through the admin port need the token" }}
     {{- end }}
-  {{- else if or $config.token $byDefault $given.enabled $given.value $given.existingSecret }}
+  {{- else if or $config.token (not $hasOwnFile) $given.enabled $given.value $given.existingSecret }}
     {{- $_ := set $config "token" true }}
     {{- $existing := lookup "v1" "Secret" $config.namespace "synod-operators" }}
     {{- /* A node before 0.9.0 takes a hash for a token, so an installation that may have one must ask for this. */}}
@@ -107,18 +98,6 @@ certifier (.createsToken), or from the user. With .mountsTokenHash, the nodes ge
       {{- $_ := set $config "missingSecret" (print "adminToken: there is no Secret synod-operators. " $advice) }}
     {{- end }}
   {{- end }}
-
-  {{- /* The ConfigMap synod-security of 0.7.0 names another path, and a node rejects two paths. */}}
-  {{- $manifests := dict }}
-  {{- include "synod.parse" (list $manifests $values.manifests) }}
-  {{- $file := "/etc/synod/operators/token" }}
-  {{- $manifestFile := get (include "synod.findSettings" (list (first .) $manifests) | fromJson) "admin.token_file" }}
-  {{- if or (contains "synod-security" $patches)
-      (and (contains "/etc/synod/default-token" $values.manifests) (ne $manifestFile $file)) }}
-    {{- $file = "/etc/synod/default-token/token" }}
-    {{- $_ := set $config "mountsDefaultToken" (not $values.manifests) }}
-  {{- end }}
-  {{- $_ := set $config "tokenFile" $file }}
 {{- end }}
 
 {{- /*
@@ -161,11 +140,9 @@ Arguments: root context, configuration, the existing Secret.
 {{- define "synod.config.ports" }}
   {{- $root := first . }}
   {{- $config := last . }}
-  {{- $manifests := dict }}
-  {{- include "synod.parse" (list $manifests $root.Values.manifests) }}
   {{- $patches := $root.Values.patches | default dict }}
   {{- $key := "listen.keyspaces" }}
-  {{- $text := dig $key (get (include "synod.findSettings" (list $root $manifests) | fromJson) $key) $config.settings }}
+  {{- $text := get $config.settings $key }}
   {{- $patched := get (include "synod.findSettings" (list $root $patches) | fromJson) $key }}
   {{- range $name, $keyspace := $root.Values.keyspaces }}
     {{- with ($keyspace).port }}
@@ -175,7 +152,7 @@ Arguments: root context, configuration, the existing Secret.
     {{- end }}
   {{- end }}
   {{- $own := list }}
-  {{- range list $manifests $patches }}{{ range dig "Service/synod" "spec" "ports" list . }}{{ $own = append $own (int .port) }}{{ end }}{{ end }}
+  {{- range dig "Service/synod" "spec" "ports" list $patches }}{{ $own = append $own (int .port) }}{{ end }}
   {{- $owners := dict "2379" "the client port" "7480" "the admin port" }}
   {{- range regexFindAll "[^,=]+=[^,]+:\\d+" ($patched | default $text | nospace) -1 }}
     {{- $name := splitList "=" . | first }}

@@ -8,12 +8,10 @@
     {{- /* The pods read the same Secret as with `secret`. */}}
     {{- $_ := set (set $certificates "source" "secret") "fromValues" true }}
   {{- else if and (eq $config.initialNodes (len $config.members)) (eq $certificates.source "secret") }}
-    {{- $_ := set $certificates "job" (not (or $values.certificates $values.manifests)) }}
+    {{- $_ := set $certificates "job" (not $values.certificates) }}
     {{- if eq ($values.certificates | default "") "cert-manager" }}
-      {{- $byDefault := ne $config.compatibilityVersion "0.8" }}
-      {{- $isWanted := ternary $values.certManagerCA $byDefault (kindIs "bool" $values.certManagerCA) }}
       {{- $_ := set $certificates "trustSecret" (not $values.existingCA) }}
-      {{- $_ := set $certificates "createCA" (and $isWanted $certificates.trustSecret) }}
+      {{- $_ := set $certificates "createCA" (and $values.certManagerCA $certificates.trustSecret) }}
       {{- include "synod.validateCa" $config }}
     {{- end }}
   {{- end }}

@@ -1,19 +1,15 @@
-{{- /*
-Computes .config once: the defaults of the topology (or of `manifests`), overridden by the values. .defaults keeps the defaults alone.
-*/ -}}
+{{- /* Computes .config once: the defaults of the topology, overridden by the values. */ -}}
 {{- define "synod.configure" }}
   {{- if not .config }}
-    {{- include "synod.renameValues" .Values }}
+    {{- include "synod.rejectOldNames" .Values }}
     {{- $config := include "synod.defaults" . | fromYaml }}
-    {{- include (ternary "synod.config.layout" "synod.config.manifests" (empty .Values.manifests)) (list . $config) }}
-    {{- $_ := set . "defaults" (deepCopy $config) }}
+    {{- include "synod.config.layout" (list . $config) }}
     {{- /* Even an empty list has fields, unless there is no API server, as in `helm template` and Argo CD. Helm itself lists Secrets. */}}
     {{- $_ := set $config "seesCluster" (not (empty (lookup "v1" "Secret" $config.namespace ""))) }}
-    {{- range list "compatibility" "pods" "settings" "storage" "certificates" "renewal" "backup" "bucket" "drill"
-        "monitoring" "existingRelease" "defaults" "running" "zones" "certificateFiles" "tls" "tlsFiles" "token" "ports" }}
+    {{- range list "pods" "settings" "upgradeStep" "storage" "certificates" "renewal" "backup" "bucket" "drill"
+        "monitoring" "defaults" "running" "zones" "certificateFiles" "tls" "tlsFiles" "token" "ports" }}
       {{- include (print "synod.config." .) (list $ $config) }}
     {{- end }}
-    {{- $_ := set .defaults "Files" .Files }}
     {{- $_ := set . "config" (set $config "Files" .Files) }}
     {{- if and $config.networkPolicy $config.keyspacePorts }}{{ include "synod.config.keyspacePolicy" (list . $config) }}{{ end }}
   {{- end }}
@@ -39,8 +35,6 @@ bucket: {}
 tls: {}
 fileSecrets: {}
 ignoredFiles: []
-zones: none
-compatibilityVersion: ""
 keyspacePorts: []
 monitoring: {labels: {}, namespace: monitoring, runbookUrl: dashboards/runbooks}
 {{- end }}
@@ -119,7 +113,6 @@ monitoring: {labels: {}, namespace: monitoring, runbookUrl: dashboards/runbooks}
       {{- $_ := set $settings $name $value }}
     {{- end }}
   {{- end }}
-  {{- include "synod.renameSettings" (list $root $settings) }}
   {{- $ports := dict "listen.peers" "7400" "listen.clients" "2379" "listen.http" "7480" }}
   {{- if $root.Values.ipv6 }}
     {{- $_ := set $config "ipv6" true }}
@@ -136,7 +129,7 @@ monitoring: {labels: {}, namespace: monitoring, runbookUrl: dashboards/runbooks}
     {{- else if has $key (list "advertise.zone" "advertise.kubernetes_node") }}
       {{- fail (printf "settings: %s is set by the value zones" $key) }}
     {{- else if not (has $key ($root.Files.Get "files/settings.yaml" | fromYamlArray)) }}
-      {{- fail (printf "settings: there is no %s; deploy/synod.toml has all keys" $key) }}
+      {{- fail (printf "settings: there is no %s; deploy/synod.toml has all keys, and docs/upgrading.md renamed ones" $key) }}
     {{- end }}
     {{- $_ := set $config.settings $key (ternary (toString $value) (toJson $value) (kindIs "string" $value)) }}
   {{- end }}
@@ -212,7 +205,7 @@ monitoring: {labels: {}, namespace: monitoring, runbookUrl: dashboards/runbooks}
     {{- /* An empty URL turns the backup off, even if the other values remain. */}}
     {{- range keys $config.settings }}{{ if hasPrefix "backup." . }}{{ $_ := unset $config.settings . }}{{ end }}{{ end }}
   {{- else if hasPrefix "file:///" $url }}
-    {{- if not (or $values.manifests (hasKey ($values.patches | default dict) "StatefulSet/synod")) }}
+    {{- if not (hasKey ($values.patches | default dict) "StatefulSet/synod") }}
       {{- fail "continuousBackup.url: file:// needs a volume that the nodes of all regions share. Mount it with patches, or use a bucket" }}
     {{- end }}
   {{- else if not (regexMatch "^(s3|gs|az)://[^/@:?#\\s]+(/[^?#]*)?$" $url) }}
@@ -257,15 +250,14 @@ monitoring: {labels: {}, namespace: monitoring, runbookUrl: dashboards/runbooks}
 {{- end }}
 
 {{- /*
-The settings that compatibilityVersion implies, unless the values have their own. A region of several may be joining a
+The default settings, unless the values have their own. A region of several may be joining a
 cluster that keeps all history, so it gets no compaction; `synod init` writes that into the values.
 */ -}}
 {{- define "synod.config.defaults" }}
   {{- $values := (first .).Values }}
   {{- $config := last . }}
-  {{- $defaults := dict }}
-  {{- if $config.compatibilityVersion }}{{ $_ := set $defaults "admin.client_port_operations" "false" }}{{ end }}
-  {{- if and (eq $config.compatibilityVersion "0.8") (eq $config.initialNodes (len $config.members)) }}
+  {{- $defaults := dict "admin.client_port_operations" "false" }}
+  {{- if eq $config.initialNodes (len $config.members) }}
     {{- $_ := set (set $defaults "compaction.mode" "age") "compaction.early" "true" }}
     {{- /* A day is no valid `keep` for every mode. */}}
     {{- if not (include "synod.isSet" (list $values $config "compaction.mode")) }}
@@ -298,12 +290,9 @@ cluster that keeps all history, so it gets no compaction; `synod init` writes th
 {{- end }}
 
 {{- /* Not every installer may create a ClusterRole, so `node` is the default only for a goal that needs zones. */ -}}
-{{- define "synod.defaultZones" }}{{ ternary "pod" "node" (not .needsZones) }}{{ end }}
-
 {{- define "synod.config.zones" }}
   {{- $values := (first .).Values }}
   {{- $config := last . }}
-  {{- $default := ternary (include "synod.defaultZones" $config) "none" (not $values.manifests) }}
-  {{- $_ := set $config "zones" (or $values.zones $config.missingValues.zones $default) }}
+  {{- $_ := set $config "zones" ($values.zones | default (ternary "pod" "node" (not $config.needsZones))) }}
   {{- if and $config.needsZones (eq $config.zones "none") }}{{ fail "zones: survive=zone needs the nodes' zones; set zones=node or pod" }}{{ end }}
 {{- end }}

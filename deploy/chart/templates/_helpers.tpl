@@ -7,9 +7,7 @@ configuration of _config.tpl: the values, with the topology's defaults for those
 {{- define "synod.output" }}
   {{- $root := first . }}
   {{- include "synod.configure" $root }}
-  {{- if $root.Values.manifests }}
-    {{- /* manifests.yaml prints all objects. */}}
-  {{- else if $root.Values.patches }}
+  {{- if $root.Values.patches }}
     {{- $objects := dict }}
     {{- include "synod.parse" (list $objects (include (last .) $root.config)) }}
     {{- include "synod.applyPatches" (list $root $objects) }}
@@ -30,11 +28,7 @@ configuration of _config.tpl: the values, with the topology's defaults for those
 
 {{- /* Fills a dictionary with the objects as they are installed. Arguments: root context, dictionary. */ -}}
 {{- define "synod.objects" }}
-  {{- if (first .).Values.manifests }}
-    {{- include "synod.manifests" . }}
-  {{- else }}
-    {{- include "synod.parse" (list (last .) (include "synod.all" (first .).config)) }}
-  {{- end }}
+  {{- include "synod.parse" (list (last .) (include "synod.all" (first .).config)) }}
   {{- include "synod.applyPatches" . }}
 {{- end }}
 
@@ -116,18 +110,12 @@ securityContext:
     {{- $_ := set $environment .name (ternary (toString .value) (printf "$(%s)" .name) (hasKey . "value")) }}
   {{- end }}
   {{- $found := dict }}
-  {{- $oldNames := (first .).Files.Get "files/renamed-settings.yaml" | fromYaml }}
   {{- range $key, $_ := (first .).Files.Get "files/setting-types.yaml" | fromYaml }}
-    {{- $names := list $key (get $oldNames $key) | compact }}
-    {{- range $names }}
-      {{- $value := $file }}
-      {{- range splitList "." . }}{{ $value = get ($value | default dict) . }}{{ end }}
-      {{- with join "," $value }}{{ $_ := set $found $key . }}{{ end }}
-    {{- end }}
-    {{- range $names }}
-      {{- $variable := include "synod.variable" . }}
-      {{- if hasKey $environment $variable }}{{ $_ := set $found $key (get $environment $variable) }}{{ end }}
-    {{- end }}
+    {{- $value := $file }}
+    {{- range splitList "." $key }}{{ $value = get ($value | default dict) . }}{{ end }}
+    {{- with join "," $value }}{{ $_ := set $found $key . }}{{ end }}
+    {{- $variable := include "synod.variable" $key }}
+    {{- if hasKey $environment $variable }}{{ $_ := set $found $key (get $environment $variable) }}{{ end }}
   {{- end }}
   {{- toJson $found }}
 {{- end }}
@@ -136,8 +124,7 @@ securityContext:
 {{- define "synod.peerHost" }}
   {{- $config := first . }}
   {{- with last . }}
-    {{- if .address }}{{ regexReplaceAll ":\\d+$" .address "" }}
-    {{- else if eq $config.network "mcs-gke" }}synod-{{ .pod }}.{{ .region }}.{{ .location }}.synod-peers.{{ $config.namespace }}.svc.clusterset.local
+    {{- if eq $config.network "mcs-gke" }}synod-{{ .pod }}.{{ .region }}.{{ .location }}.synod-peers.{{ $config.namespace }}.svc.clusterset.local
     {{- else if eq $config.network "mcs" }}synod-{{ .pod }}.{{ .region }}.synod-peers.{{ $config.namespace }}.svc.clusterset.local
     {{- else if $config.network }}synod-{{ .pod }}.{{ .region }}.{{ $config.domain }}
     {{- else }}synod-{{ .pod }}.synod-peers.{{ $config.namespace }}.svc

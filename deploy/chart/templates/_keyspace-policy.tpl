@@ -19,12 +19,8 @@ Arguments: root context, complete configuration.
   {{- $isPatched := hasKey ($root.Values.patches | default dict) $name }}
   {{- if not (or $isPatched (deepEqual $limited $ingress)) }}
     {{- $patches := dict $name (dict "spec" (dict "ingress" $limited)) }}
-    {{- if or $root.Values.compatibilityVersion (not (or $config.existing $root.Values.manifests)) }}
-      {{- $problem := "keyspaces: another NetworkPolicy limits a keyspace's port, which the chart would open to all clients" }}
-      {{- fail (printf "%s. Add these values: %s" $problem (toJson (dict "patches" $patches))) }}
-    {{- end }}
-    {{- $ingress = $limited }}
-    {{- $_ := set $config.missingValues "patches" $patches }}
+    {{- $problem := "keyspaces: another NetworkPolicy limits a keyspace's port, which the chart would open to all clients" }}
+    {{- fail (printf "%s. Add these values: %s" $problem (toJson (dict "patches" $patches))) }}
   {{- end }}
   {{- if or $ingress $isPatched }}{{ $_ := set $config "keyspacePolicy" (dict "ingress" $ingress) }}{{ end }}
 {{- end }}

@@ -3,9 +3,7 @@
   {{- $objects := first . }}
   {{- range regexSplit "(?m)^---\\s*$" (last .) -1 }}
     {{- with fromYaml (print . "\n") }}
-      {{- if not (and .kind (.metadata).name) }}
-        {{- fail (print "manifests: give the output of kubectl kustomize with --set-file; this is not an object: " (toJson . | trunc 200)) }}
-      {{- end }}
+      {{- with .Error }}{{ fail (print "these values give invalid YAML: " .) }}{{ end }}
       {{- $_ := set $objects (print .kind "/" .metadata.name) . }}
     {{- end }}
   {{- end }}
@@ -30,9 +28,6 @@
   {{- $root := first . }}
   {{- range $name, $object := last . }}
     {{- with $patch := get $root.Values.patches (include "synod.patchKey" (list $root $name)) }}
-      {{- if eq $name "StatefulSet/synod" }}
-        {{- $patch = include "synod.renameVariables" (list $root (toJson .)) | fromJson }}
-      {{- end }}
       {{- include "synod.merge" (list $object $patch) }}
     {{- end }}
   {{- end }}

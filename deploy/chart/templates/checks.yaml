@@ -28,13 +28,11 @@
 {{- $names := list "Job/synod-preflight" }}
 {{- range keys $objects }}{{ $names = append $names (include "synod.patchKey" (list $ .)) }}{{ end }}
 {{- range $name, $_ := .Values.patches }}
-  {{- /* The values of an existing release may have patches for synod-renewal. */}}
-  {{- if not (or (has $name $names) (hasSuffix "/synod-renewal" $name)) }}{{ fail (printf "patches: there is no %s, only %s" $name (sortAlpha $names | join ", ")) }}{{ end }}
+  {{- if not (has $name $names) }}{{ fail (printf "patches: there is no %s, only %s" $name (sortAlpha $names | join ", ")) }}{{ end }}
 {{- end }}
 
 {{- include "synod.validateSettings" (list . $objects) }}
 
-{{- $hasAppended := false }}
 {{- range $name := list "synod-settings" "synod-region" }}
   {{- with lookup "v1" "ConfigMap" $.Release.Namespace $name }}
     {{- $identities := list }}
@@ -45,14 +43,8 @@
     {{- $wanted := last $identities }}
     {{- range $wanted.member }}{{ $_ := unset . "client_url" }}{{ end }}
     {{- if and $found.member (gt (len $wanted.member) (len $found.member)) }}
-      {{- /* Chart 0.7.0 could append regions without listing their members, but its first comment counts them. */}}
-      {{- if and (hasPrefix $.config.header (get .data "synod.toml")) $.config.quorumSystem }}
-        {{- $_ := set $wanted "member" (slice $wanted.member 0 (len $found.member)) }}
-        {{- $hasAppended = true }}
-      {{- else }}
-        {{- $advice := "Add a region with addedRegions and addedNodes in its own values, and a node with addedNodes" }}
-        {{- fail (printf "regions: the bootstrap had %d nodes, and this value never changes. %s" (len $found.member) $advice) }}
-      {{- end }}
+      {{- $advice := "Add a region with addedRegions and addedNodes in its own values, and a node with addedNodes" }}
+      {{- fail (printf "regions: the bootstrap had %d nodes, and this value never changes. %s" (len $found.member) $advice) }}
     {{- end }}
     {{- with include "synod.difference" (prepend $identities "") }}
       {{- $advice := "Keep the topology, cluster, regions, network and domain of the bootstrap, and change the members with addedNodes and removedNodes" }}
@@ -69,21 +61,8 @@
   {{- $problem := "the value applies only to the bootstrap, where it was" }}
   {{- if and .config.goal (ne .config.goal.survive $goal) }}
     {{- fail (printf "survive: %s %q. Keep that, and use `synod keyspace goal default`" $problem $goal) }}
-  {{- else if and .config.quorumSystem (ne .config.quorumSystem $system) (not $hasAppended) }}
+  {{- else if and .config.quorumSystem (ne .config.quorumSystem $system) }}
     {{- fail (printf "quorumSystem: %s %q. Keep that, and use `synod quorum apply`" $problem $system) }}
-  {{- end }}
-{{- end }}
-
-{{- /* The files of a release of 0.7.0 may lack values that were given only with --set. */}}
-{{- $region := lookup "v1" "ConfigMap" .Release.Namespace "synod-region" }}
-{{- if and $region (not ($region.data).compatibilityVersion) (not .Values.manifests) }}
-  {{- $running := dict "StatefulSet/synod" (lookup "apps/v1" "StatefulSet" .Release.Namespace "synod") }}
-  {{- $wanted := include "synod.findSettings" (list . $objects) | fromJson }}
-  {{- range $key, $_ := include "synod.findSettings" (list . $running) | fromJson }}
-    {{- if and (regexMatch `^(\w+_tls\..*_(file|dir)|backup\.(url|recipients))$` $key) (not (get $wanted $key)) }}
-      {{- $advice := "Add what `helm get values` shows to your values file. To drop it, use a second upgrade" }}
-      {{- fail (printf "settings: the running pods have %s, but these values do not. %s" $key $advice) }}
-    {{- end }}
   {{- end }}
 {{- end }}
 
@@ -93,9 +72,8 @@
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace "synod" }}
   {{- if $.config.adopting }}
     {{- with include "synod.difference" (list "spec" .spec $wanted) }}
-      {{- $advice := "Give values that match it, or the applied manifests in `manifests`, and upgrade afterwards" }}
-      {{- $limit := "Pods of a release before 0.7.0 are not supported: upgrade them to 0.7.0 first" }}
-      {{- fail (printf "adoption must not change the running StatefulSet: %s. %s. %s" . $advice $limit) }}
+      {{- $advice := "Give values that match it, and upgrade afterwards" }}
+      {{- fail (printf "adoption must not change the running StatefulSet: %s. %s" . $advice) }}
     {{- end }}
   {{- end }}
   {{- with include "synod.difference" (list "" (first .spec.volumeClaimTemplates).spec (first $wanted.volumeClaimTemplates).spec) }}

@@ -7,9 +7,7 @@ metadata:
 data:
   region: {{ quote .region }}
   reluctance: "{{ .reluctance | default 0 }}"
-  {{- with .compatibilityVersion }}
-  compatibilityVersion: {{ quote . }}
-  {{- end }}
+  compatibilityVersion: "0.8"
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -53,21 +51,8 @@ data:
     name = {{ quote .name }}
     region = {{ quote .region }}
     address = "{{ $host }}:7400"
-    client_url = "http{{ if and $.tls (not $.origin) }}s{{ end }}://{{ ternary $host (printf "synod.%s.svc" $.namespace) (eq $.network "host-network") }}:2379"
+    client_url = "http{{ if $.tls }}s{{ end }}://{{ ternary $host (printf "synod.%s.svc" $.namespace) (eq $.network "host-network") }}:2379"
     {{- end }}
-{{- with .oldSecurity }}
----
-# Only pods of 0.7.0 read this ConfigMap.
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: synod-security
-  namespace: {{ quote $.namespace }}
-  annotations:
-    helm.sh/resource-policy: keep
-data:
-  {{- toYaml . | nindent 2 }}
-{{- end }}
 {{- with .bootstrapUntil }}
 ---
 # Pods read this ConfigMap when they start, so adding or removing it restarts none.

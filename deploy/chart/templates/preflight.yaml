@@ -74,8 +74,6 @@ Arguments: the pod's spec, its container, the names of the Secrets that the rele
 {{ include "synod.preflight.metadata" (list $config (print .metadata.name "-preflight") -2) }}
   {{- else if eq .kind "Certificate" }}
     {{- $issued = append $issued .spec.secretName }}
-  {{- else if and (eq .kind "Secret") $root.Values.manifests }}
-    {{- $issued = append $issued .metadata.name }}
   {{- else if and (eq .kind "NetworkPolicy") (deepEqual .spec.podSelector $nodes) }}
     {{- $ingress = concat $ingress (.spec.ingress | default list) }}
     {{- range .spec.egress }}
@@ -102,19 +100,16 @@ Arguments: the pod's spec, its container, the names of the Secrets that the rele
 {{- if not (has dict $peers) }}
   {{- range uniq $peers }}{{ with .ipBlock }}{{ $args = append $args (print "--peer-range=" .cidr) }}{{ end }}{{ end }}
 {{- end }}
-{{- /* An empty value means "0.7" only if Helm has seen the release, and a rollback may return to that revision. */}}
-{{- if and (not $root.Values.compatibilityVersion) (eq $root.config.compatibilityVersion "0.8") }}
-  {{- $args = append $args "--assumed-compatibility=0.8" }}
-{{- end }}
+{{- if $root.config.assumesDefaults }}{{ $args = append $args "--assumed-compatibility=0.8" }}{{ end }}
 {{- $_ := set $container "args" $args }}
-{{- if and (not $root.Values.manifests) (or $root.config.certificates.job (eq $root.config.certificates.source "cert-manager")) }}
+{{- if or $root.config.certificates.job (eq $root.config.certificates.source "cert-manager") }}
   {{- $_ := set $container "env" (append $container.env (dict "name" "SYNOD_PREFLIGHT_NODES" "value" (join "," $root.config.nodes))) }}
 {{- end }}
 {{- include "synod.preflight.secrets" (list $pod $container $issued) }}
 
 {{- range $pod.volumes }}{{ if .persistentVolumeClaim }}{{ $_ := set (unset . "persistentVolumeClaim") "emptyDir" dict }}{{ end }}{{ end }}
 {{- $live := list }}
-{{- range ternary (list "synod-region") (list "synod-settings" "synod-region") $root.config.hasUnlistedMembers }}
+{{- range list "synod-settings" "synod-region" }}
   {{- $live = append $live (dict "configMap" (dict "name" . "optional" true)) }}
 {{- end }}
 {{- $volumes := append $pod.volumes (dict "name" "installed" "projected" (dict "sources" $live)) }}

@@ -160,7 +160,7 @@ spec:
             {{- end }}
             {{- if .token }}
             - name: SYNOD_ADMIN_TOKEN_FILE
-              value: {{ .tokenFile }}
+              value: /etc/synod/operators/token
             {{- end }}
             {{- if hasKey $settings "backup.url" }}
             {{- /* `synod backup restore` and `verify` in the pod need more scratch space than /tmp has. */}}
@@ -221,9 +221,6 @@ spec:
             - {name: settings, mountPath: /etc/synod/settings, readOnly: true}
             - {name: join, mountPath: /etc/synod/join, readOnly: true}
             - {name: tmp, mountPath: /tmp}
-            {{- if .mountsDefaultToken }}
-            - {name: default-token, mountPath: /etc/synod/default-token, readOnly: true}
-            {{- end }}
             {{- if .token }}
             - {name: operators, mountPath: /etc/synod/operators, readOnly: true}
             {{- end }}
@@ -269,10 +266,6 @@ spec:
           configMap: {name: synod-join, optional: true}
         - name: tmp
           emptyDir: {sizeLimit: 64Mi}
-        {{- if .mountsDefaultToken }}
-        - name: default-token
-          secret: {secretName: synod-operators, defaultMode: 0440, optional: true{{ $tokenItems }}}
-        {{- end }}
         {{- if .token }}
         - name: operators
           secret: {secretName: synod-operators, defaultMode: 0440{{ $tokenItems }}}
