@@ -101,9 +101,9 @@ def check(synod, folder, pods):
     record = {"region": "eu", "compatibilityVersion": "0.7"}
     earlier = [{"kind": "ConfigMap", "metadata": {"name": "synod-region"}, "data": record}]
     for skipped in render(compatibilityVersion=""), render(tls={"enabled": True}):
-        expect(1, "docs/upgrading.md", skipped, installed=earlier)
+        expect(1, "the defaults of", skipped, installed=earlier)
         expect(0, "may proceed", skipped)
-    expect(0, "may proceed", same, installed=earlier)
+    expect(0, "may proceed", render(tls={"enabled": True, "requireClientCertificates": True}), installed=earlier)
     renumbered = JobPod(same, live, folder, synod)
     renumbered.prepare(stored, names)
     renumbered.environment["SYNOD_PREFLIGHT_NODES"] = "1,2,7"

@@ -112,28 +112,52 @@ fn a_new_region_gets_the_values_on_which_all_agree() {
 }
 
 #[test]
-fn values_of_the_last_release_are_imported_before_they_are_used() {
+fn imported_values_keep_the_pods_and_omit_the_secrets() {
     let root = write_nine();
     let root = root.path();
-    for region in REGIONS {
-        edit(root, region, |text| text.replace("compatibilityVersion", "# "));
-    }
     accept(root, "--add-node eu-1");
-    refuse(root, "--add-region sa-1=1");
-    assert_eq!(commands(root).matches("--import-values - && helm").count(), 3);
 
     let release = root.join("release.json");
-    for region in REGIONS {
-        let secrets = r#""adminToken": {"value": "hidden"}, "tls": {"files": {"tls.key": "hidden"}}"#;
-        let own = format!(r#""cluster": "shop", "region": "{region}", "image": "new:1", "addedNodes": []"#);
-        let text = format!("{{{own}, {secrets}}}");
-        fs::write(&release, text).expect("written");
-        accept(root, &format!("--import-values {}", release.display()));
+    let import = format!("--import-values {}", release.display());
+    let secrets = r#""adminToken": {"value": "hidden"}, "tls": {"files": {"tls.key": "hidden"}}"#;
+    let own = r#""cluster": "shop", "region": "eu-1", "image": "new:1", "addedNodes": []"#;
+    fs::write(
+        &release,
+        format!(r#"{{"compatibilityVersion": "0.7", {own}, {secrets}}}"#),
+    )
+    .expect("written");
+    refuse(root, &import);
+    fs::write(
+        &release,
+        format!(r#"{{"compatibilityVersion": 0.8, {own}, {secrets}}}"#),
+    )
+    .expect("written");
+    accept(root, &import);
+
+    let values = read(root, "eu-1/values.yaml");
+    assert!(values.contains("\"new:1\"") && !values.contains("hidden"), "{values}");
+    assert!(nodes(root).contains(&10));
+}
+
+#[test]
+fn values_that_lack_the_upgrade_step_are_refused() {
+    let root = write_nine();
+    let root = root.path();
+    let current = read(root, "eu-1/values.yaml");
+    for outdated in [
+        current.replace("compatibilityVersion", "# "),
+        current.replace("\"0.8\"", "\"0.7\""),
+        current.clone() + "joined: [10]\n",
+    ] {
+        edit(root, "eu-1", |_| outdated.clone());
+        refuse(root, "--add-node us-1");
+        refuse(root, "--add-region sa-1=1");
+        let error = ClusterDirectory::open(root)
+            .expect("valid")
+            .pods()
+            .expect_err("refused");
+        assert!(error.to_string().contains("docs/upgrading.md"), "{error}");
     }
-    assert!(!commands(root).contains("--import-values") && nodes(root).contains(&10));
-    accept(root, "--add-region sa-1=1");
-    let copy = read(root, "sa-1/values.yaml");
-    assert!(copy.contains("\"new:1\"") && copy.contains("compatibilityVersion: \"0.7\"") && !copy.contains("hidden"));
 }
 
 #[test]

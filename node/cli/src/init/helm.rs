@@ -6,41 +6,14 @@ use anyhow::Result;
 use base::shell::{quote, quote_path};
 use layout::ClusterDirectory;
 use layout::Ports;
-use layout::kubernetes::{Installation, Pod, Region, SECRETS_FILE, VALUES_FILE, region_file};
+use layout::kubernetes::{Installation, Pod, SECRETS_FILE, VALUES_FILE, region_file};
 
 /// The local port for the admin port of the first pod. Those of the others follow it.
 const FIRST_FORWARDED_PORT: usize = 17481;
 
-/// Why a command begins with `helm get values`.
-pub(super) const IMPORT_REASON: &str = "values without compatibilityVersion are from 0.7.0, and may lack changes that \
-    only Helm has. `--import-values` puts those into the file. Then check that its image has the chart's version";
-
 /// Returns the command that installs a region's release.
 pub(super) fn install_command(installation: &Installation, root: &Path, region: &str) -> String {
     format_upgrade(installation, root, region, " --create-namespace")
-}
-
-/// Returns the command that gives a region its present files. Values that may be outdated are imported first.
-fn upgrade_command(directory: &ClusterDirectory, installation: &Installation, region: &Region) -> String {
-    let upgrade = format_upgrade(installation, directory.root(), &region.name, "");
-    match import_command(directory, region) {
-        Some(import) => format!("{import} && {upgrade}"),
-        None => upgrade,
-    }
-}
-
-/// Returns the command that brings a region's values up to date, if they may be outdated.
-pub(super) fn import_command(directory: &ClusterDirectory, region: &Region) -> Option<String> {
-    let installation = directory.installation()?;
-    directory
-        .read_values(region)
-        .ok()
-        .filter(|values| !values.is_complete())?;
-    let (helm, release) = (helm(installation, &region.name), &installation.release);
-    let root = quote_path(directory.root());
-    Some(format!(
-        "{helm} get values {release} -o json | synod init {root} --import-values -"
-    ))
 }
 
 /// Returns the commands that give all regions their present files; none for a cluster on machines.
@@ -54,23 +27,14 @@ pub(super) fn upgrade_commands_of(directory: &ClusterDirectory, selects: impl Fn
         return Vec::new();
     };
     let regions = installation.present_regions().filter(|region| selects(&region.name));
-    Vec::from_iter(regions.map(|region| upgrade_command(directory, installation, region)))
-}
-
-/// Returns a warning if these commands import values.
-pub(super) fn explain_import(commands: &[String]) -> Option<&'static str> {
-    let imports = commands
-        .iter()
-        .any(|command| command.contains(" --import-values - && "));
-    imports.then_some(IMPORT_REASON)
+    Vec::from_iter(regions.map(|region| format_upgrade(installation, directory.root(), &region.name, "")))
 }
 
 /// Returns the instructions to run these commands.
 pub(crate) fn describe_upgrade(commands: &[String]) -> String {
     format!(
-        "Give each region its new secrets. The pods load them within two minutes, without a restart:\n  {}{}",
-        commands.join("\n  "),
-        String::from_iter(explain_import(commands).map(|reason| format!("\nWARNING: {reason}")))
+        "Give each region its new secrets. The pods load them within two minutes, without a restart:\n  {}",
+        commands.join("\n  ")
     )
 }
 

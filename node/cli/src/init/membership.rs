@@ -31,7 +31,7 @@ pub(crate) struct MembershipOptions {
 #[derive(Debug, Args)]
 pub(crate) struct DirectoryEndpoints {
     /// Admin addresses to ask, in addition to those of the nodes in the directory
-    #[arg(long, alias = "endpoint", value_name = "HOST:PORT", env = ENDPOINTS_VARIABLE, value_delimiter = ',')]
+    #[arg(long, value_name = "HOST:PORT", env = ENDPOINTS_VARIABLE, value_delimiter = ',')]
     endpoints: Vec<String>,
     /// Timeout for each node
     #[arg(long, value_parser = parse_duration, default_value = "3s")]

@@ -8,7 +8,7 @@ use layout::kubernetes::{Installation, InstallationError, Pod};
 use layout::{ClusterDirectory, NODE_DAYS};
 use serde_json::{Value, json};
 
-use super::helm::{explain_import, kubectl, synod_in_pod};
+use super::helm::{kubectl, synod_in_pod};
 use super::report::update_scrape_config;
 use super::system::nested_system;
 use crate::output::{format_warnings, print_result};
@@ -140,7 +140,6 @@ impl<'a> Procedure<'a> {
 
     /// Prints what the command has done, and the steps.
     pub(super) fn print(mut self, summary: &str) {
-        self.warnings.extend(explain_import(&self.commands).map(str::to_owned));
         self.fields["commands"] = json!(self.commands);
         self.fields["warnings"] = json!(self.warnings);
         print_result(

@@ -8,7 +8,7 @@ use layout::kubernetes::{InstallationError, Pod, Region, ValuesFile};
 use super::Arguments;
 use super::add_node::open;
 use super::freshness::{self, RunningMember};
-use super::helm::{IMPORT_REASON, helm, import_command, install_command, kubectl, upgrade_commands_of};
+use super::helm::{helm, install_command, kubectl, upgrade_commands_of};
 use super::procedure::Procedure;
 
 pub(super) fn add(arguments: &Arguments, region: &Region) -> Result<()> {
@@ -95,14 +95,6 @@ pub(super) fn remove(arguments: &Arguments, name: &str) -> Result<()> {
 /// Fails unless the files can stand for the running regions.
 fn check_values(directory: &ClusterDirectory, running: &[RunningMember]) -> Result<()> {
     let installation = directory.installation().ok_or(InstallationError::OnMachines)?;
-    let regions = installation.present_regions();
-    let imports = Vec::from_iter(regions.filter_map(|region| import_command(directory, region)));
-    ensure!(
-        imports.is_empty(),
-        "nothing is changed, because {IMPORT_REASON}. Run these commands, and repeat this one:\n  {}",
-        imports.join("\n  ")
-    );
-
     let Some(first) = installation.present_regions().next() else {
         return Ok(());
     };

@@ -31,7 +31,7 @@ pub(super) struct RunningCluster {
     pub(super) installed: Option<InstalledRelease>,
 }
 
-/// A response from `/v1/status`. Nodes of 0.7.0 report only `status`.
+/// A response from `/v1/status`.
 #[derive(Debug, Default)]
 pub(super) struct RunningNode {
     pub(super) status: NodeStatus,
@@ -53,8 +53,8 @@ pub(super) struct Requirements {
 pub(super) struct InstalledRelease {
     /// `None` if the ConfigMap of the settings is missing.
     pub(super) identity: Option<ClusterIdentity>,
-    /// Empty if the release does not record it.
-    pub(super) compatibility: String,
+    /// `None` if the ConfigMap of the region is missing, and empty if that does not record it.
+    pub(super) compatibility: Option<String>,
 }
 
 impl RunningCluster {
@@ -109,10 +109,10 @@ impl RunningCluster {
 impl InstalledRelease {
     fn read(directory: &Path) -> Option<InstalledRelease> {
         let read = |key| fs::read_to_string(directory.join(key)).ok();
-        let settings = read("synod.toml");
-        (settings.is_some() || read("region").is_some()).then(|| InstalledRelease {
+        let (settings, region) = (read("synod.toml"), read("region"));
+        (settings.is_some() || region.is_some()).then(|| InstalledRelease {
             identity: settings.and_then(|text| toml::from_str(&text).ok()),
-            compatibility: read("compatibilityVersion").unwrap_or_default(),
+            compatibility: region.map(|_| read("compatibilityVersion").unwrap_or_default()),
         })
     }
 }

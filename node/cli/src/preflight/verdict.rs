@@ -121,12 +121,11 @@ impl ClusterIdentity {
 
 fn check_compatibility(change: &Change, running: &RunningCluster) -> Option<String> {
     let assumed = change.assumed_compatibility.as_ref()?;
-    let recorded = running.installed.as_ref()?.compatibility.as_str();
-    let installed = if recorded.is_empty() { "0.7" } else { recorded };
+    let installed = running.installed.as_ref()?.compatibility.as_ref()?;
     (installed != assumed).then(|| {
         format!(
-            "this release has the defaults of {installed}, and would get those of {assumed}. Add this line to its \
-             values: compatibilityVersion: \"{installed}\""
+            "this installation would get the defaults of {assumed}, which can lock out clients and compact its \
+             history. See \"Installations from 0.7.0\" in docs/upgrading.md"
         )
     })
 }

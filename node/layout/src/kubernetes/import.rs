@@ -10,7 +10,6 @@ use serde_json::Value;
 
 use super::regions::MEMBERS;
 use super::values::VALUES_HEADER;
-use super::values_file::COMPATIBILITY_VERSION;
 use super::{Installation, InstallationError, Region, VALUES_FILE, ValuesFile, region_file};
 use crate::certs::{CertificateAuthority, CertificateFiles, CertsError, ca_common_name};
 use crate::client_certificates::{CRL_FILE, ROOT_CLIENT};
@@ -120,7 +119,7 @@ impl Installation {
     }
 
     /// Writes a directory with the releases' certificates and a new CA, at the first step of a rotation to that CA.
-    /// It keeps complete values and a token that `root` has. An interrupted run can be repeated.
+    /// It keeps the values and the token that `root` has. An interrupted run can be repeated.
     pub fn rebuild(&self, root: &Path, releases: &[ValuesFile]) -> Result<ClusterDirectory, InstallationError> {
         self.validate()?;
         let first = releases
@@ -234,18 +233,21 @@ fn read_secret(release: &ValuesFile, parent: &str, name: &str) -> Result<String,
 
 fn rebuild_values(root: &Path, region: &Region, release: &ValuesFile) -> Result<ValuesFile, CertsError> {
     let path = region_file(root, &region.name, VALUES_FILE);
-    let text = bundle::read_optional(&path)?;
-    let text = text.unwrap_or_else(|| format!("{VALUES_HEADER}\nregion: {:?}\n", region.name));
-    let mut values = ValuesFile::parse(path, text)?;
-    if !values.is_complete() {
-        take_over(&mut values, release, &[])?;
+    if let Some(text) = bundle::read_optional(&path)? {
+        let values = ValuesFile::parse(path, text)?;
+        values.check_version()?;
+        return Ok(values);
     }
+
+    let mut values = ValuesFile::parse(path, format!("{VALUES_HEADER}\nregion: {:?}\n", region.name))?;
+    take_over(&mut values, release, &[])?;
     Ok(values)
 }
 
-/// Sets each value of the release, except the secrets and the keys in `kept`. A release without
-/// `compatibilityVersion` is from 0.7.0.
+/// Sets each value of the release, except the secrets and the keys in `kept`.
 fn take_over(values: &mut ValuesFile, release: &ValuesFile, kept: &[&str]) -> Result<(), CertsError> {
+    release.check_version()?;
+
     let mut pending = vec![(Vec::new(), release.root())];
     while let Some((path, value)) = pending.pop() {
         match value {
@@ -257,9 +259,6 @@ fn take_over(values: &mut ValuesFile, release: &ValuesFile, kept: &[&str]) -> Re
             _ if path.is_empty() => {}
             _ => values.set(&path, value.clone())?,
         }
-    }
-    if !values.is_complete() {
-        values.set(&[COMPATIBILITY_VERSION], "0.7".into())?;
     }
     Ok(())
 }

@@ -11,6 +11,9 @@ use crate::directory::LAST_NODE_FILE;
 use crate::staged_file::StagedFile;
 use crate::{ClusterDirectory, LayoutError, NODE_DAYS, find_previous_certificates};
 
+/// The value with the pods that were added to a region.
+const ADDED_NODES: &str = "addedNodes";
+
 /// The value with the last initial pods of a region that have been removed.
 pub(super) const REMOVED_NODES: &str = "removedNodes";
 
@@ -36,7 +39,7 @@ impl RemovedPod {
 impl Installation {
     /// Returns the nodes of a region's pods, in their order.
     pub(super) fn nodes(&self, region: &Region, values: &ValuesFile) -> Result<Vec<NodeId>, CertsError> {
-        let (added, mut removed) = (values.nodes(values.added_key())?, values.nodes(REMOVED_NODES)?);
+        let (added, mut removed) = (values.nodes(ADDED_NODES)?, values.nodes(REMOVED_NODES)?);
         removed.sort();
         let initial = self.initial_nodes(region);
         let Some(kept) = initial.strip_suffix(removed.as_slice()) else {
@@ -57,7 +60,7 @@ impl Installation {
     ) -> Result<(), CertsError> {
         let (initial, kept) = (self.initial_nodes(region), nodes.len().min(region.nodes));
         values.set_nodes(REMOVED_NODES, &initial[kept..])?;
-        values.set_nodes(values.added_key(), &nodes[kept..])
+        values.set_nodes(ADDED_NODES, &nodes[kept..])
     }
 
     fn initial_nodes(&self, region: &Region) -> Vec<NodeId> {

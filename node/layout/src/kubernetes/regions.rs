@@ -6,7 +6,6 @@ use std::fs;
 use quorum::NodeSet;
 use serde_json::{Value, json};
 
-use super::values_file::COMPATIBILITY_VERSION;
 use super::{Installation, InstallationError, Network, Pod, Region, VALUES_FILE, ValuesFile, region_file};
 use crate::certs::{CertificateFiles, CertsError};
 use crate::files::creating;
@@ -14,9 +13,8 @@ use crate::staged_file::StagedFile;
 use crate::{ClusterDirectory, LayoutError, NODE_DAYS, bundle};
 
 /// The values, with all below them, that must be the same in all regions before one is copied.
-const SHARED: [&str; 20] = [
+const SHARED: [&str; 19] = [
     "image",
-    COMPATIBILITY_VERSION,
     "operator",
     "certificates",
     "adminToken",
@@ -38,7 +36,7 @@ const SHARED: [&str; 20] = [
 ];
 
 /// The values that describe a region's own pods.
-pub(super) const MEMBERS: [&str; 5] = ["region", "addedRegions", "addedNodes", "joined", "removedNodes"];
+pub(super) const MEMBERS: [&str; 4] = ["region", "addedRegions", "addedNodes", "removedNodes"];
 
 const PEER_RANGES: &str = "peerRanges";
 
@@ -156,7 +154,7 @@ impl Installation {
             values.set(&["addedRegions"], added.collect())?;
         }
         // The new pods must join, and must neither create a cluster nor restore a backup into it.
-        for key in ["bootstrapUntil", "founding", "restore"] {
+        for key in ["bootstrapUntil", "restore"] {
             if !values.root()[key].is_null() {
                 values.set(&[key], Value::Null)?;
             }

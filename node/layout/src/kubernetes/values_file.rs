@@ -12,9 +12,6 @@ use crate::certs::CertsError;
 use crate::staged_file::StagedFile;
 use crate::{ClusterDirectory, bundle};
 
-/// The value that every file has, except one of 0.7.0.
-pub(super) const COMPATIBILITY_VERSION: &str = "compatibilityVersion";
-
 /// The values of one region.
 #[derive(Clone)]
 pub struct ValuesFile {
@@ -34,10 +31,16 @@ impl ValuesFile {
         }
     }
 
-    /// Returns whether the file is known to be complete. With 0.7.0, changes went only into Helm's release.
-    #[must_use]
-    pub fn is_complete(&self) -> bool {
-        self.text(COMPATIBILITY_VERSION).is_some()
+    /// Fails for values that the chart rejects, and that would be misread here.
+    pub(super) fn check_version(&self) -> Result<(), CertsError> {
+        let has_old_name = ["founding", "joined"].iter().any(|key| self.text(key).is_some());
+        if has_old_name || self.text("compatibilityVersion").as_deref() != Some("0.8") {
+            return Err(self.invalid(
+                "it must have `compatibilityVersion: \"0.8\"`, and neither `founding` nor `joined`. Before you change \
+                 that, see \"Installations from 0.7.0\" in docs/upgrading.md",
+            ));
+        }
+        Ok(())
     }
 
     /// Returns whether the operator changes the members.
@@ -55,10 +58,8 @@ impl ValuesFile {
     /// Returns whether the client port verifies the certificates of clients.
     #[must_use]
     pub fn verifies_clients(&self) -> bool {
-        let is_default = self.text(COMPATIBILITY_VERSION).is_some_and(|version| version != "0.7");
         let is_required = self.root()["tls"]["requireClientCertificates"].as_bool();
-        self.has_tls() && is_required.unwrap_or(is_default)
-            || self.text("settings.client_tls.trusted_ca_file").is_some()
+        self.has_tls() && is_required.unwrap_or(true) || self.text("settings.client_tls.trusted_ca_file").is_some()
     }
 
     /// Returns whether `settings` has this key, such as `client_tls.client_crl_file`, or the directory of this file.
@@ -97,15 +98,6 @@ impl ValuesFile {
             }
         }
         flat
-    }
-
-    /// Returns the key of the added nodes. The chart also accepts its old name.
-    pub(super) fn added_key(&self) -> &'static str {
-        if self.root()["addedNodes"].is_null() && !self.root()["joined"].is_null() {
-            "joined"
-        } else {
-            "addedNodes"
-        }
     }
 
     pub(super) fn list<T: serde::de::DeserializeOwned>(&self, key: &str, example: &str) -> Result<Vec<T>, CertsError> {
@@ -163,6 +155,7 @@ impl ClusterDirectory {
         if values.text("region").as_ref() != Some(&region.name) {
             return Err(values.invalid(format!("it must have the line `region: {:?}`", region.name)));
         }
+        values.check_version()?;
         Ok(values)
     }
 

@@ -53,7 +53,7 @@ fn grown() -> (Change, RunningCluster) {
         peer_addresses: BTreeMap::from([(NodeId(3), vec!["10.2.0.1".parse().unwrap()])]),
         installed: Some(InstalledRelease {
             identity: Some(identity(&INITIAL)),
-            compatibility: "0.8".to_owned(),
+            compatibility: Some("0.8".to_owned()),
         }),
     };
     let pods = [(0, 1), (1, 2), (2, 4)].map(|(index, node)| NewPod {
@@ -191,10 +191,12 @@ fn the_image_must_read_the_data_and_talk_to_the_nodes() {
 }
 
 #[test]
-fn an_earlier_release_must_state_its_compatibility_version() {
-    const EARLIER: Edit = |_, running| running.installed.as_mut().unwrap().compatibility.clear();
-    expect("compatibilityVersion: \"0.7\"", &[EARLIER]);
+fn an_installation_with_other_defaults_must_not_rely_on_the_present_ones() {
+    const EARLIER: Edit = |_, running| running.installed.as_mut().unwrap().compatibility = Some("0.7".to_owned());
+    const UNKNOWN: Edit = |_, running| running.installed.as_mut().unwrap().compatibility = None;
+    expect("docs/upgrading.md", &[EARLIER]);
     expect("", &[EARLIER, |change, _| change.assumed_compatibility = None]);
+    expect("", &[UNKNOWN]);
 }
 
 #[test]
