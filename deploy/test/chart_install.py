@@ -228,6 +228,9 @@ def helm_installs_what_it_renders(kubernetes: ApiServer, synod: Path, directory:
     cases: dict[str, tuple[Object, Object]] = {"bare": ({"image": "synod:1"}, {}), "regions": (VALUES, secrets)}
     for name, (values, secrets) in cases.items():
         release, renderings = Release(kubernetes, name), []
+        # Only Helm sees that the cluster is new, so the default of this value is a documented exception.
+        values = values | {"adminToken": {"hashOnly": True}}
+        secrets = secrets and chart_step.merge(secrets, {"adminToken": values["adminToken"]})
         for deadline, given in ((BOOTSTRAP, secrets), (expired, {}), ({}, secrets)):
             release.apply(values | deadline | given)
             made = without_secrets(release.helm("get", "manifest", "synod"))
