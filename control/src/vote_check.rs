@@ -3,7 +3,7 @@
 //! The leader's usual information is not enough: a connection can look open for seconds after the peer's process has
 //! died, a new leader assumes that every member is alive, and a published status may be old. So the leader delays its
 //! answer until each member has sent a new response, and has caught up with the slots that were chosen when the query
-//! arrived. This also works for members whose builds do not report that they are catching up.
+//! arrived.
 
 use std::time::Duration;
 

@@ -52,8 +52,6 @@ pub(super) struct KeptLog {
 pub(super) struct Continuation<'c> {
     pub(super) attempt: u64,
     pub(super) command: RecoveryCommand,
-    /// Whether every survivor supports [`RecoveryCommand::SkipRevisions`].
-    pub(super) can_skip_revisions: bool,
     /// R17: the highest epoch of this log that another log has recorded.
     pub(super) referenced_epoch: u64,
     /// The nodes that get a new, empty replica if they are members without one.
@@ -207,7 +205,7 @@ impl<'r> LogReplicas<'r> {
             assert!(replaced.is_none(), "the plan has two entries for slot {slot}");
         }
 
-        let skips = next.can_skip_revisions && !mutated(ControlMutant::RecoveryReusesRevisions);
+        let skips = !mutated(ControlMutant::RecoveryReusesRevisions);
         let skip_revisions_at = if skips { kept.first_uncertain } else { None };
         let installations = self.all.iter().map(|replica| {
             let prefix = self.prefix_sources(replica);

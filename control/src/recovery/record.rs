@@ -21,9 +21,6 @@ pub struct RecoveryRecord {
     pub generation: Vec<u64>,
     /// H15: those of them that may have lost writes. Each begins a new history in the archive.
     pub lossy: Vec<u64>,
-    /// R20: whether any of them has written a command that release 0.5 cannot apply.
-    #[serde(default)]
-    pub skips_revisions: bool,
     /// How far it has come.
     pub phase: RecoveryPhase,
     /// The nodes that take part.
@@ -34,8 +31,8 @@ pub struct RecoveryRecord {
     /// The nodes that the earlier recoveries have lost, with their keyspaces. Release 0.5 does not keep them.
     #[serde(default)]
     pub earlier_fenced: BTreeMap<NodeId, BTreeSet<String>>,
-    /// R14: the disks that have sealed `default`, by the ID of each recovery that has sealed it. Only release 0.7 reads
-    /// their watermarks, and release 0.6 does not keep this field.
+    /// R14: the disks that have sealed `default`, by the ID of each recovery that has sealed it. Release 0.6 does not
+    /// keep this field.
     #[serde(default, with = "encoded", skip_serializing_if = "BTreeMap::is_empty")]
     pub sealed_watermarks: BTreeMap<u64, Vec<(MemberId, DiskWatermark)>>,
     /// R23: where the survivors of this recovery and of earlier ones have responded. Release 0.8 does not keep this.

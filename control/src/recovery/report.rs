@@ -22,10 +22,8 @@ pub struct NodeReport {
     /// R18: those of the lost nodes that respond to it, and are not fenced.
     pub responding: BTreeSet<NodeId>,
     /// Those that respond as fenced nodes, with the content of [`ProbeResponse::Fenced`].
-    #[serde(default)]
     pub fenced: BTreeMap<NodeId, Option<u64>>,
-    /// The newest command format that it can apply. Release 0.5 omits this field.
-    #[serde(default)]
+    /// The newest command format that it can apply. Release 0.5 omits it, and so is refused as a survivor (R20).
     pub command_format: u8,
     /// Its disk space, if that is known.
     pub space: Option<SurvivorSpace>,
@@ -75,12 +73,10 @@ pub struct ReplicaSummary {
     /// The revision of its state.
     pub revision: i64,
     /// The size of its state on disk.
-    #[serde(default)]
     pub state_bytes: u64,
-    /// The home region in its state. Release 0.5 omits this field.
+    /// The home region in its state.
     pub home: Option<String>,
-    /// Whether its state has a survival goal. Release 0.5 omits this field.
-    #[serde(default)]
+    /// Whether its state has a survival goal.
     pub has_goal: bool,
     /// Whether it leads, reaches a phase-2 quorum, and has completed phase 1 for its newest configuration (R3).
     pub is_leading: bool,

@@ -32,7 +32,7 @@ pub struct SurvivorSpace {
 /// The writes of an attempt, whose sizes the executor must measure.
 #[derive(Clone, Debug)]
 pub struct SpaceCheck {
-    /// The nodes that have reported their space. Release 0.5 does not.
+    /// The nodes that have reported their space.
     space: BTreeMap<NodeId, SurvivorSpace>,
     keyspaces: Vec<KeyspaceOutcome>,
     /// The size of each log's largest state.

@@ -35,8 +35,6 @@ pub struct KeyspaceOutcome {
     /// Its leader, if that commits but could not be replaced. It must then make the change of
     /// [`demote_lost`].
     pub demoting_leader: Option<NodeId>,
-    /// R20: whether uncertain votes keep their revisions, because a survivor's version cannot skip them.
-    pub may_reuse_revisions: bool,
     pub(super) installations: Vec<(NodeId, Installation)>,
     before: Option<Configuration>,
     defective: BTreeSet<NodeId>,
@@ -156,7 +154,6 @@ impl<'r> Survey<'r> {
                 overall_verdict: KeyspaceVerdict::Unaffected,
                 configuration: present.clone(),
                 demoting_leader: None,
-                may_reuse_revisions: false,
                 installations: Vec::new(),
                 before: present,
                 defective: BTreeSet::new(),
@@ -231,10 +228,6 @@ impl<'r> Survey<'r> {
         let continuation = Continuation {
             attempt,
             command: self.command(verdict, is_default),
-            can_skip_revisions: self
-                .reports
-                .values()
-                .all(|report| report.command_format >= RecoveryCommand::SKIP_FORMAT),
             referenced_epoch: referenced.max().unwrap_or_default(),
             replaceable: &replaceable,
         };
@@ -243,7 +236,6 @@ impl<'r> Survey<'r> {
             Ok((configuration, installations)) => {
                 outcome.verdict = verdict;
                 outcome.installations = installations;
-                outcome.may_reuse_revisions = kept.first_uncertain.is_some() && !continuation.can_skip_revisions;
                 outcome.defective = kept.defective;
                 outcome.configuration = Some(configuration);
                 outcome.before = Some(kept.configurations.newest().clone());
@@ -301,10 +293,7 @@ impl<'r> Survey<'r> {
 
         let is_lossy = |outcome: &KeyspaceOutcome| outcome.verdict.possible_loss_after().is_some();
         let lossy = self.latest.iter().flat_map(|latest| latest.lossy.iter().copied());
-        let mut installations = outcomes.iter().flat_map(|outcome| &outcome.installations);
         let record = RecoveryRecord {
-            skips_revisions: installations.any(|(_, writes)| writes.skip_revisions_at.is_some())
-                || self.latest.is_some_and(|latest| latest.skips_revisions),
             lossy: lossy.chain(outcomes.iter().any(is_lossy).then_some(attempt)).collect(),
             cluster_id: self.cluster_id,
             generation: self

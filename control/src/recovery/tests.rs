@@ -69,7 +69,6 @@ fn record(generation: &[u64], phase: RecoveryPhase, survivors: &[u64]) -> Recove
         cluster_id: DEFAULT,
         generation: generation.to_vec(),
         lossy: Vec::new(),
-        skips_revisions: false,
         phase,
         survivors: nodes(survivors),
         lost: lost.collect(),

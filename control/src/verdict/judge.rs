@@ -157,7 +157,7 @@ impl<'a> ObservedLog<'a> {
             reason,
             cause: reason.map(|_| causes.describe(cluster)),
             write_blocker: reason.and_then(|reason| self.write_blocker(reason)),
-            absent: Some(self.absent_members()),
+            absent: self.absent_members(),
             tolerance,
             consistency: consistency.cloned(),
             mismatch: consistency.and_then(|consistency| consistency.describe_mismatch(cluster)),

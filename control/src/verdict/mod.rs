@@ -88,8 +88,9 @@ pub struct KeyspaceVerdict {
     pub cause: Option<String>,
     /// What has stopped it, as a fixed phrase without names; `None` unless a replica reports that it has stopped.
     pub write_blocker: Option<String>,
-    /// The members that are down or do not vote; `None` in the verdict of an older release.
-    pub absent: Option<Vec<AbsentMember>>,
+    /// The members that are down or do not vote.
+    #[serde(default)]
+    pub absent: Vec<AbsentMember>,
     /// The failures that it survives; `None` if it does not work, or has too many quorums to count.
     pub tolerance: Option<Tolerance>,
     /// Whether it could elect a new leader, if that is known.
@@ -194,7 +195,7 @@ impl Verdict {
         const CUT_OFF: &str = "too few nodes reach each other";
         let mut is_corrected = false;
         for keyspace in &mut self.keyspaces {
-            let mut down = keyspace.absent.iter().flatten().filter(|it| it.abstention.is_none());
+            let mut down = keyspace.absent.iter().filter(|it| it.abstention.is_none());
             if keyspace.reason == Some(Reason::NoQuorum) && down.any(|member| running.contains(&member.node)) {
                 keyspace.cause = Some(CUT_OFF.to_owned());
                 is_corrected = true;

@@ -6,6 +6,7 @@ use clap::ValueEnum;
 use control::assessment::Risk;
 use quorum::Proposal;
 use quorum::goal::Survive;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use storage::machine::PlacementBackup;
 
@@ -65,8 +66,8 @@ pub enum KeyspaceRequest {
         #[serde(default)]
         backup: Option<PlacementBackup>,
         /// As [`ChangeRequest::strict`](crate::reconfigure::ChangeRequest::strict).
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        strict: bool,
+        #[serde(default, skip_serializing)]
+        strict: IgnoredAny,
         /// Whether to only validate the request, except for its risks.
         #[serde(default)]
         dry_run: bool,

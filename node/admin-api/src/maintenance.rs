@@ -20,7 +20,7 @@ pub struct PermitRequest {
     /// How long the node may be down, in seconds.
     pub seconds: u64,
     /// Whether to grant the permit even if a log needs the node.
-    #[serde(default, alias = "anyway")]
+    #[serde(default)]
     pub force: bool,
     /// Whether the node will stop without renewing the permit first.
     #[serde(default)]

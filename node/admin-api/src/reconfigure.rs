@@ -2,6 +2,7 @@
 
 use control::assessment::{AssessmentReport, Risk};
 use quorum::Proposal;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer, Serialize};
 use settings::normalize::normalize_member;
 
@@ -22,10 +23,9 @@ pub struct ChangeRequest {
     /// Whether the change ends the log's survival goal. Otherwise it must keep the goal.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub end_goal: bool,
-    /// Has no effect on this release. Clients set it, because a node of 0.7.0 otherwise accepts some risks that
-    /// `accept` does not list.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub strict: bool,
+    /// Accepted and never sent, because the commands of 0.8.0 send it.
+    #[serde(default, skip_serializing)]
+    pub strict: IgnoredAny,
     /// Whether to only assess the change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,

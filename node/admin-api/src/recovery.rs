@@ -62,9 +62,6 @@ pub struct RecoveredKeyspace {
     pub verdict: KeyspaceVerdict,
     /// Whether the verdict is that of an earlier recovery, because this one has a better one.
     pub from_earlier_recovery: bool,
-    /// Whether its last writes may get the revisions of lost ones, because a survivor runs release 0.5.
-    #[serde(default)]
-    pub may_reuse_revisions: bool,
     /// Whether it has no surviving replica, but resumes when its nodes return.
     pub resumes: bool,
     /// Whether it is deleted, and can be undeleted.

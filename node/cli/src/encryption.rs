@@ -56,13 +56,7 @@ impl IdentityFlags {
 #[derive(Debug, Args)]
 pub(crate) struct RecipientFlags {
     /// Encrypts the backup to this age public key; may be repeated
-    #[arg(
-        long,
-        alias = "recipients",
-        value_name = "KEY",
-        env = "SYNOD_BACKUP_RECIPIENTS",
-        hide_env_values = true
-    )]
+    #[arg(long, value_name = "KEY", env = "SYNOD_BACKUP_RECIPIENTS", hide_env_values = true)]
     recipient: Vec<String>,
     /// Encrypts the backup to the public keys in this file; may be repeated
     #[arg(long, value_name = "FILE")]

@@ -122,10 +122,8 @@ enum Command {
     Quorum(quorum::Arguments),
     Member(member::Arguments),
     Keyspace(keyspace::Arguments),
-    #[command(alias = "take-over")]
     Migrate(Box<migrate::Arguments>),
     MoveLeader(move_leader::Arguments),
-    #[command(alias = "absence")]
     Maintenance(maintenance::Arguments),
     Drain(drain::Arguments),
     LogLevel(log_level::Arguments),
@@ -139,7 +137,6 @@ enum Command {
     Recover(recover::Arguments),
     Bench(bench::BenchArgs),
     Completions(completions::Arguments),
-    #[command(alias = "manuals")]
     ManPages(man_pages::Arguments),
 }
 

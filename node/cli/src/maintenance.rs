@@ -46,13 +46,12 @@ pub(super) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Requests or renews a maintenance permit for a node
-    #[command(alias = "ask")]
     Request {
         /// How long the permit lasts; at most 24h
-        #[arg(long, alias = "for", value_parser = parse_duration, default_value = "10m")]
+        #[arg(long, value_parser = parse_duration, default_value = "10m")]
         duration: Duration,
         /// Grants the permit even if a keyspace would lose its quorum
-        #[arg(long, alias = "anyway")]
+        #[arg(long)]
         force: bool,
         #[command(flatten)]
         about: NodeArgs,

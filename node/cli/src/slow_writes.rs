@@ -31,7 +31,6 @@ pub(crate) fn fetch_report(nodes: &Endpoints, keyspace: Option<&str>, max_age: D
         let (node, _) = split_keyspace(endpoint);
         match fetch(node, &path, nodes.timeout.saturating_add(PROCESSING_TIME)) {
             Ok((200, json)) => return serde_json::from_str(&json).with_context(|| format!("{node}: invalid response")),
-            Ok((404, _)) => failures.push(format!("{node} does not explain slow writes: it needs release 0.8.0")),
             Ok((code, body)) => failures.push(format!("{node}: HTTP status {code}: {}", body.trim())),
             Err(error) => failures.push(error.to_string()),
         }
@@ -51,7 +50,7 @@ pub(crate) fn format_causes(report: &SlowWritesReport) -> String {
         format!("slow writes in the last {period}, by cause\n")
     };
     for node in &report.missing {
-        text += &format!("WARNING: the slow writes at {node} are not included: it does not respond, or runs 0.7.0\n");
+        text += &format!("WARNING: the slow writes at {node} are not included: it does not respond\n");
     }
     if !report.causes.is_empty() {
         let header = ["writes", "median ms", "expected ms", "last", "at", "keyspace", "cause"];

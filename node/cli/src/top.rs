@@ -46,7 +46,7 @@ Examples:
 Exit codes: 0 at least one node has reported; 1 none has; 2 invalid usage.")]
 pub(super) struct Arguments {
     /// Takes one sample of this duration, and exits
-    #[arg(long, alias = "for", value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     duration: Option<Duration>,
     /// The column by which rows are sorted
     #[arg(long, value_enum, default_value = "bytes")]

@@ -1,6 +1,5 @@
 //! Blocking requests to one node's admin port. [`crate::admin`] adds types, failover and retries.
 
-use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,9 +8,6 @@ use admin_api::FailureBody;
 use base::clock::unix_time;
 use base::tls::TLS_REQUIRED_MESSAGE;
 use clap::Args;
-use clap::builder::{PathBufValueParser, TypedValueParser};
-use clap::error::ErrorKind;
-use clap::parser::ValueSource;
 use http::{HeaderMap, Request, header};
 use settings::keyspace::DEFAULT;
 use settings::token::{self, TokenError};
@@ -32,9 +28,8 @@ pub const PLACED_ELSEWHERE: u16 = 421;
 
 /// The variable for `--token-file`. No node reads it.
 pub const TOKEN_VARIABLE: &str = "SYNOD_CLI_TOKEN_FILE";
-/// The variables of a node's `admin.token_file`. Commands fall back to them, so that they work in a node's environment.
+/// The variable of a node's `admin.token_file`. Commands fall back to it, so that they work in a node's environment.
 const NODE_TOKEN_VARIABLE: &str = "SYNOD_ADMIN_TOKEN_FILE";
-const OLD_TOKEN_VARIABLE: &str = "SYNOD_OPERATORS_TOKEN_FILE";
 /// The variables of a node's certificate and key, and the names of those files in a directory from `synod init`.
 const NODE_KEY_VARIABLES: [&str; 2] = ["SYNOD_CERTIFICATES_CERT_FILE", "SYNOD_CERTIFICATES_KEY_FILE"];
 const NODE_KEY_FILES: [&str; 2] = ["node.pem", "node.key"];
@@ -143,7 +138,7 @@ pub struct KeyspaceConflictError {
 pub struct AdminCredentials {
     /// File with the admin token, or one from `synod token create`. With a node's admin.token_file, the command uses
     /// that node's certificate. A node without that setting needs no token from its own machine
-    #[arg(long, value_name = "FILE", env = token_variable(), value_parser = TokenFileParser)]
+    #[arg(long, value_name = "FILE", env = token_variable())]
     pub token_file: Option<PathBuf>,
     /// The certificate of a node on this machine. It is also the client certificate, if its admin port requires one.
     #[arg(skip)]
@@ -178,8 +173,7 @@ impl AdminCredentials {
 /// Returns the certificate and the key of the node whose token file this is, if it is a node's.
 fn find_node_key(token_file: &Path) -> Option<ClientCertificate> {
     let read_variable = |name| std::env::var_os(name).map(PathBuf::from);
-    let is_named_by = |name| read_variable(name).is_some_and(|file| file == token_file);
-    if (is_named_by(NODE_TOKEN_VARIABLE) || is_named_by(OLD_TOKEN_VARIABLE))
+    if read_variable(NODE_TOKEN_VARIABLE).is_some_and(|file| file == token_file)
         && let [Some(certificate), Some(key)] = NODE_KEY_VARIABLES.map(read_variable)
     {
         return Some(ClientCertificate { certificate, key });
@@ -193,44 +187,10 @@ fn find_node_key(token_file: &Path) -> Option<ClientCertificate> {
 /// returns the first one that is set.
 #[must_use]
 pub fn token_variable() -> &'static str {
-    let mut names = [TOKEN_VARIABLE, NODE_TOKEN_VARIABLE, OLD_TOKEN_VARIABLE].into_iter();
+    let mut names = [TOKEN_VARIABLE, NODE_TOKEN_VARIABLE].into_iter();
     names
         .find(|name| std::env::var_os(name).is_some())
         .unwrap_or(TOKEN_VARIABLE)
-}
-
-/// Parses `--token-file`. The value of the node's variable is rejected if its old name has another value.
-#[derive(Clone)]
-struct TokenFileParser;
-
-impl TypedValueParser for TokenFileParser {
-    type Value = PathBuf;
-
-    fn parse_ref(
-        &self,
-        command: &clap::Command,
-        arg: Option<&clap::Arg>,
-        value: &OsStr,
-    ) -> Result<PathBuf, clap::Error> {
-        PathBufValueParser::new().parse_ref(command, arg, value)
-    }
-
-    fn parse_ref_(
-        &self,
-        command: &clap::Command,
-        arg: Option<&clap::Arg>,
-        value: &OsStr,
-        source: ValueSource,
-    ) -> Result<PathBuf, clap::Error> {
-        let is_from_node = source == ValueSource::EnvVariable && token_variable() == NODE_TOKEN_VARIABLE;
-        if is_from_node && std::env::var_os(OLD_TOKEN_VARIABLE).is_some_and(|old| old != value) {
-            let message = format!(
-                "{NODE_TOKEN_VARIABLE} and its old name {OLD_TOKEN_VARIABLE} have different values: unset one of them\n"
-            );
-            return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
-        }
-        self.parse_ref(command, arg, value)
-    }
 }
 
 /// Splits an endpoint into the node's address and the path of the keyspace, which is empty for `default`.

@@ -44,7 +44,7 @@ async fn complete(mut round: Round, caller: CallClient) {
     round.finish();
 }
 
-/// Calls `peer` until it responds. Returns `None` if it declines, as a release without this call does.
+/// Calls `peer` until it responds. Returns `None` if it declines.
 async fn ask(caller: CallClient, peer: PeerAddress, query: TimingQuery) -> Option<(NodeId, TimingReport)> {
     loop {
         match caller.call(&peer, WriteTimings(query.clone())).await {

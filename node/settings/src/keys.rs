@@ -9,9 +9,9 @@ use base::text::trimmed;
 use config::{Map, Value, ValueKind};
 use transport::identity::check_label;
 
-use super::aliases::{ALIASES, current_name, old_name};
 use super::credentials::{self, CredentialDirectory};
 use super::normalize::host_and_port;
+use super::renamed::RENAMED;
 use super::validation::SettingError;
 use super::value_error::ValueError;
 
@@ -118,10 +118,9 @@ pub(super) const SCALAR_KEYS: [&str; 95] = [
 /// dotted keys.
 pub(super) const CONFIGURATION_KEYS: [&str; 5] = ["epoch", "alpha", "system", "member", "dial"];
 
-/// Returns the keys that an environment variable can set, under their current and old names.
+/// Returns the keys that an environment variable can set.
 fn variable_keys() -> impl Iterator<Item = &'static str> {
-    let old_names = ALIASES.map(|(old, _)| old);
-    SCALAR_KEYS.into_iter().chain(["alpha", "system"]).chain(old_names)
+    SCALAR_KEYS.into_iter().chain(["alpha", "system"])
 }
 
 /// Returns the key for a variable name without its prefix: `LISTEN_CLIENTS` is `listen.clients`.
@@ -131,17 +130,25 @@ pub(super) fn key_for_variable(name: &str) -> Option<String> {
         .map(str::to_owned)
 }
 
+/// Returns the error for a variable that is no setting, unless it may belong to another program.
+pub(super) fn unknown_variable(name: &str) -> Option<String> {
+    match RENAMED.iter().find(|(old, _)| variable(old).eq_ignore_ascii_case(name)) {
+        Some((_, new)) => Some(format!("has been renamed to {}", variable(new))),
+        None => suggest_variable(name).map(|meant| unknown("variable", Some(&meant))),
+    }
+}
+
 /// Suggests the intended variable for an unknown one whose name has a typo or lacks its section.
-pub(super) fn suggest_variable(name: &str) -> Option<String> {
+fn suggest_variable(name: &str) -> Option<String> {
     let name = name.strip_prefix("SYNOD_")?.to_lowercase();
     let distance = |key: &str| {
         let full = strsim::damerau_levenshtein(&name, &key.replace('.', "_"));
         let last = key.rsplit('.').next().unwrap_or_default();
         // Also compare the name with the last part of the key, with two exceptions. Short parts such as "node" and
-        // "mode" are too common. Renamed keys are skipped because a match stops the node from starting, and earlier
-        // releases ignored variables such as `SYNOD_CA_FILE`.
+        // "mode" are too common. Renamed keys are skipped because a match stops the node from starting, and nodes
+        // may run with variables such as `SYNOD_CA_FILE`.
         // The same holds for the keys of `[backup]`, and `SYNOD_ENDPOINT` is a likely variable in scripts.
-        if last.len() > 6 && old_name(key).is_none() && !key.starts_with("backup.") {
+        if last.len() > 6 && RENAMED.iter().all(|(_, new)| *new != key) && !key.starts_with("backup.") {
             full.min(strsim::damerau_levenshtein(&name, last))
         } else {
             full
@@ -150,7 +157,7 @@ pub(super) fn suggest_variable(name: &str) -> Option<String> {
     let (near, distance) = variable_keys()
         .map(|key| (key, distance(key)))
         .min_by_key(|pair| pair.1)?;
-    (distance <= name.len() / 5).then(|| variable(current_name(near)))
+    (distance <= name.len() / 5).then(|| variable(near))
 }
 
 /// Consumes the merged settings key by key, and collects errors.
@@ -333,24 +340,25 @@ pub(super) fn unknown_keys(values: Map<String, Value>) -> Vec<SettingError> {
     let mut flat = BTreeMap::new();
     flatten("", values, &mut flat);
     let known = || SCALAR_KEYS.into_iter().chain(CONFIGURATION_KEYS);
-    flat.retain(|key, _| known().all(|known| known != current_name(key)));
+    flat.retain(|key, _| known().all(|known| known != key));
     let fault = |(key, value): (String, Value)| {
         SettingError::new(value.origin().unwrap_or(""), &key, unknown_key(&key, known()))
     };
     flat.into_iter().map(fault).collect()
 }
 
-/// Returns the message for an unknown key. If the key resembles the old name of a setting, the message suggests the
-/// current name.
+/// Returns the message for an unknown key.
 fn unknown_key(key: &str, known: impl Iterator<Item = &'static str>) -> String {
+    if let Some((_, new)) = RENAMED.iter().find(|(old, _)| *old == key) {
+        return format!("has been renamed to {new}");
+    }
     if let Some(example) = SCALAR_KEYS
         .iter()
         .find_map(|known| known.strip_prefix(key)?.strip_prefix('.'))
     {
         return format!("is a table: write [{key}] on a line of its own, and its keys, such as {example}, below it");
     }
-    let candidates: Vec<&str> = known.chain(ALIASES.map(|(old, _)| old)).collect();
-    unknown("key", nearest(key, &candidates).map(current_name))
+    unknown("key", nearest(key, &Vec::from_iter(known)))
 }
 
 pub(super) fn unknown(what: &str, near: Option<&str>) -> String {
@@ -479,8 +487,11 @@ mod tests {
             unit.contains(&format!("Environment={name}=")) || test.contains(&format!("\n{name}="))
         };
         for key in keys.paths {
-            let is_set = is_set(key) || old_name(key).is_some_and(is_set);
-            assert!(is_set, "add {} to EVERY_PATH in deploy/test/unit.py", variable(key));
+            assert!(
+                is_set(key),
+                "add {} to EVERY_PATH in deploy/test/unit.py",
+                variable(key)
+            );
         }
     }
 }

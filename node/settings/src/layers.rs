@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use config::{Config, ConfigError, Map, Source, Value};
 use formats::text;
 
-use super::aliases::ALIASES;
 use super::validation::SettingError;
 use super::{FileError, document, keys, token};
 
@@ -78,7 +77,7 @@ impl SettingsLayers {
     pub(super) fn ignored(&self) -> impl Iterator<Item = &str> {
         let names = self.environment.iter().map(|(name, _)| name.as_str());
         names.filter(|name| {
-            keys::key_for_variable(&name[PREFIX.len()..]).is_none() && keys::suggest_variable(name).is_none()
+            keys::key_for_variable(&name[PREFIX.len()..]).is_none() && keys::unknown_variable(name).is_none()
         })
     }
 
@@ -96,7 +95,7 @@ impl SettingsLayers {
             .map(|(name, directory, _)| (name.clone(), directory.clone()))
     }
 
-    /// Merges the layers. The result uses only the current names of settings.
+    /// Merges the layers.
     pub(super) fn merge(&self) -> MergedLayers {
         let mut merged = MergedLayers::default();
         let mut file = BTreeMap::new();
@@ -108,8 +107,7 @@ impl SettingsLayers {
         let mut environment = BTreeMap::new();
         for (name, value) in &self.environment {
             let Some(key) = keys::key_for_variable(&name[PREFIX.len()..]) else {
-                if let Some(meant) = keys::suggest_variable(name) {
-                    let reason = keys::unknown("variable", Some(meant.as_str()));
+                if let Some(reason) = keys::unknown_variable(name) {
                     merged.errors.push(SettingError::new("the environment", name, reason));
                 }
                 continue;
@@ -131,8 +129,7 @@ impl SettingsLayers {
         let origins =
             keys::CONFIGURATION_KEYS.map(|key| (key, file.get(key).and_then(Value::origin).map(str::to_owned)));
         let mut builder = Config::builder();
-        for mut layer in [file, environment, flags.collect()] {
-            merged.resolve_aliases(&mut layer);
+        for layer in [file, environment, flags.collect()] {
             builder = builder.add_source(ParsedLayer(layer.into_iter().collect()));
         }
         match builder.build().and_then(|config| config.cache.into_table()) {
@@ -155,11 +152,10 @@ impl SettingsLayers {
 /// replace the token file in the settings, where it would have the role `admin`.
 fn ignore_personal_token(file: &BTreeMap<String, Value>, environment: &mut BTreeMap<String, Value>) {
     const KEY: &str = "admin.token_file";
-    let is_in_file = file.contains_key(KEY) || ALIASES.iter().any(|(old, new)| *new == KEY && file.contains_key(*old));
     // A file that cannot be read stays in effect, and its error is reported with the setting.
     let is_personal =
         |path: &Value| matches!(token::read(Path::new(&path.to_string())), Ok(Some(first)) if token::is_named(&first));
-    if is_in_file && environment.get(KEY).is_some_and(is_personal) {
+    if file.contains_key(KEY) && environment.get(KEY).is_some_and(is_personal) {
         environment.remove(KEY);
     }
 }
@@ -171,31 +167,6 @@ pub(super) struct MergedLayers {
     /// The errors that keep the file from being read completely.
     pub(super) syntax_errors: Vec<SettingError>,
     pub(super) errors: Vec<SettingError>,
-    /// For each setting that was given under its old name: where it was set, and that old name.
-    pub(super) old_names: Vec<(String, &'static str)>,
-}
-
-impl MergedLayers {
-    /// Moves the values of one layer from old names to current names, and records conflicts between the two.
-    fn resolve_aliases(&mut self, layer: &mut BTreeMap<String, Value>) {
-        for (old, new) in ALIASES {
-            let Some(value) = layer.remove(old) else { continue };
-            let origin = value.origin().unwrap_or("").to_owned();
-            match layer.get(new) {
-                None => {
-                    layer.insert(new.to_owned(), value);
-                    self.old_names.push((origin, old));
-                }
-                Some(other) if other.kind == value.kind => {}
-                Some(other) => {
-                    let other = other.origin().unwrap_or("");
-                    let reason =
-                        format!("is the old name of {new}, which has a different value ({other}); remove one of them");
-                    self.errors.push(SettingError::new(&origin, old, reason));
-                }
-            }
-        }
-    }
 }
 
 /// Returns whether Kubernetes sets this variable for a Service whose name begins with `synod`, such as

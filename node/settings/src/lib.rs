@@ -10,7 +10,7 @@
 //!
 //! * [`document`]: TOML with line numbers
 //! * [`layers`]: file, environment and flags, merged by the `config` crate
-//! * `aliases`: the old names of renamed settings
+//! * `renamed`: the former names of settings, which are errors
 //! * [`keys`]: extracts typed values and collects errors
 //! * `timing`, `limits`, [`compaction`]: intervals and timeouts, limits, and history retention
 //! * `backup`: continuous backup
@@ -29,7 +29,6 @@
 //! * [`units`]: `100ms`, `64MiB`
 
 mod advertise;
-mod aliases;
 mod backup;
 mod bootstrap;
 mod compaction;
@@ -50,6 +49,7 @@ pub mod normalize;
 mod origins;
 pub mod permissions;
 pub mod recipients;
+mod renamed;
 pub mod reserve;
 pub mod restored;
 mod self_join;
@@ -277,7 +277,6 @@ impl Settings {
         let MergedLayers {
             values,
             errors: mut faults,
-            old_names,
             syntax_errors,
         } = layers.merge();
         if !syntax_errors.is_empty() {
@@ -292,14 +291,6 @@ impl Settings {
                 Ok(settings)
             }
             _ => {
-                // Report each error under the name that the user wrote, even if it is an old name.
-                for (origin, old) in old_names {
-                    let is_renamed =
-                        |fault: &&mut SettingError| fault.origin == origin && fault.key == aliases::current_name(old);
-                    for fault in faults.iter_mut().filter(is_renamed) {
-                        old.clone_into(&mut fault.key);
-                    }
-                }
                 faults.sort();
                 Err(SettingsErrors(faults))
             }
@@ -622,8 +613,6 @@ impl LogSettings {
     }
 }
 
-#[cfg(test)]
-mod compatibility;
 #[cfg(test)]
 mod reference;
 #[cfg(test)]

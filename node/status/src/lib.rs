@@ -395,10 +395,6 @@ pub struct MemberStatus {
     /// The wire version of the last connection to the member, even if that was before this process started.
     #[serde(default)]
     pub spoke: Option<u16>,
-    /// Whether the member is connected, and compares a range with a lease without a scan (U15). A member that is down
-    /// may return as release 0.7.0.
-    #[serde(skip)]
-    pub compares_leases_by_index: bool,
     /// Only at the leader: the time since the member last responded.
     #[serde(skip)]
     pub silent_for: Option<Duration>,

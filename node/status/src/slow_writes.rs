@@ -92,7 +92,7 @@ pub struct CauseGroup {
 pub struct SlowWritesReport {
     /// The age up to which writes are included.
     pub max_age_seconds: u64,
-    /// The names of the members that have not reported, because they are down or run an older release.
+    /// The names of the members that have not responded.
     pub missing: Vec<String>,
     /// The causes, the most frequent first.
     pub causes: Vec<CauseGroup>,

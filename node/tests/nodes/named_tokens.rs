@@ -225,11 +225,7 @@ async fn the_audit_log_names_only_tokens_and_keyspaces_that_a_request_concerns()
 
 #[tokio::test]
 async fn an_exported_token_is_used_by_commands_and_does_not_replace_the_token_file_of_a_node() {
-    const VARIABLES: [&str; 3] = [
-        "SYNOD_CLI_TOKEN_FILE",
-        "SYNOD_ADMIN_TOKEN_FILE",
-        "SYNOD_OPERATORS_TOKEN_FILE",
-    ];
+    const VARIABLES: [&str; 2] = ["SYNOD_CLI_TOKEN_FILE", "SYNOD_ADMIN_TOKEN_FILE"];
     let mut cluster = start_with_token_file(&["a"]).await;
     let viewer = create(&cluster, "viewer", "--role viewer --token-file token").await;
     let directory = cluster.directory.path().to_owned();
@@ -238,11 +234,9 @@ async fn an_exported_token_is_used_by_commands_and_does_not_replace_the_token_fi
 
     let endpoint = format!("127.0.0.1:{}", cluster.members[0].http);
     for (files, is_admin) in [
-        (["token", "viewer", "other"], true),
-        (["viewer", "token", ""], false),
-        (["", "token", ""], true),
-        (["", "", "token"], true),
-        (["", "token", "other"], false),
+        (["token", "viewer"], true),
+        (["viewer", "token"], false),
+        (["", "token"], true),
     ] {
         let mut command = std::process::Command::new(&cluster.members[0].binary);
         command
@@ -261,7 +255,6 @@ async fn an_exported_token_is_used_by_commands_and_does_not_replace_the_token_fi
         (VARIABLES[0], "other", FILE_TOKEN),
         (VARIABLES[1], "viewer", FILE_TOKEN),
         (VARIABLES[1], "other", other),
-        (VARIABLES[2], "other", other),
     ] {
         let node = &mut cluster.members[0];
         node.stop();

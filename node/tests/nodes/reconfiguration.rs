@@ -294,14 +294,14 @@ async fn risky_or_outdated_change_is_rejected_with_a_reason() {
         answer.contains("\"outcome\":\"refused\"") && answer.contains("its disk is lost"),
         "{answer}"
     );
-    // No risk is accepted implicitly, whatever `strict` says.
+    // No risk is accepted implicitly. The commands of 0.8.0 send `strict`.
     let unanimous = quorum::Proposal {
         system: "counts 1/3".parse().expect("good"),
         ..proposal
     };
     for request in [
         serde_json::json!({ "configuration": unanimous }),
-        serde_json::json!({ "configuration": unanimous, "strict": false }),
+        serde_json::json!({ "configuration": unanimous, "strict": true }),
     ] {
         let answer = member.post("/v1/reconfigure", &request.to_string()).await;
         let answer = answer.expect("it answers");

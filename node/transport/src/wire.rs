@@ -22,6 +22,8 @@ use super::TrafficClass;
 pub const MAGIC: [u8; 4] = *b"SYND";
 /// The wire versions that this build supports. A message that the last release cannot decode or ignore needs a new one.
 pub const VERSIONS: VersionRange = VersionRange { oldest: 13, newest: 13 };
+/// The offer of releases 0.5 to 0.7. They lack rules that later ones rely on, although their messages can be decoded.
+const UNSUPPORTED: VersionRange = VersionRange { oldest: 5, newest: 13 };
 /// Length of a hello in bytes.
 pub const HELLO_LEN: usize = 36;
 /// The value of the `kind` byte in a welcome. For a stream of frames, that byte is the index of its class.
@@ -33,7 +35,7 @@ pub enum WireError {
     /// The stream does not begin with the magic bytes.
     #[error("the stream begins with {0:02x?} and not with {MAGIC:02x?}: the peer is not a synod node")]
     Magic([u8; 4]),
-    /// The peer has no wire version in common with this node.
+    /// The peer has no wire version in common with this node, or runs an unsupported release.
     #[error("the peer speaks wire version {theirs} and this node speaks {ours}: {advice}", advice = version_advice(*.theirs, *.ours))]
     Version {
         /// The peer's versions.
@@ -122,7 +124,7 @@ fn version_advice(theirs: VersionRange, ours: VersionRange) -> &'static str {
     if theirs.oldest > ours.newest {
         "upgrade this node"
     } else {
-        "upgrade the cluster through 0.7.0, or with all nodes stopped; see docs/upgrading.md"
+        "upgrade the cluster through 0.8.0, or with all nodes stopped; see docs/upgrading.md"
     }
 }
 
@@ -186,7 +188,7 @@ impl StreamHello {
             oldest,
             newest: oldest.saturating_add(u16::from(rest.get_u8())),
         };
-        let Some(version) = ours.shared_with(theirs) else {
+        let Some(version) = ours.shared_with(theirs).filter(|_| theirs != UNSUPPORTED) else {
             return Err(WireError::Version { theirs, ours });
         };
         let hello = Self {
@@ -280,7 +282,6 @@ mod tests {
             (range(1, 1), range(1, 3), 1),
             (range(1, 3), range(1, 2), 2),
             (range(2, 4), range(1, 3), 3),
-            (range(5, 13), VERSIONS, 13),
         ] {
             let read =
                 StreamHello::decode(&encoded_hello(theirs), ours).map(|(hello, version)| (hello.versions, version));
@@ -297,10 +298,10 @@ mod tests {
                 "the peer speaks wire version 14 to 15 and this node speaks 13: upgrade this node",
             ),
             (
-                range(5, 12),
+                range(5, 13),
                 VERSIONS,
-                "the peer speaks wire version 5 to 12 and this node speaks 13: \
-                 upgrade the cluster through 0.7.0, or with all nodes stopped; see docs/upgrading.md",
+                "the peer speaks wire version 5 to 13 and this node speaks 13: \
+                 upgrade the cluster through 0.8.0, or with all nodes stopped; see docs/upgrading.md",
             ),
         ] {
             let error = StreamHello::decode(&encoded_hello(theirs), ours).expect_err("nothing in common");

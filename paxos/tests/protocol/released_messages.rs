@@ -1,4 +1,4 @@
-//! Checks that every kind of message keeps the bytes and the priority that it has in release 0.7.0.
+//! Checks that every kind of message keeps the bytes and the priority that it has in release 0.8.0.
 
 use std::collections::HashSet;
 use std::mem::discriminant;

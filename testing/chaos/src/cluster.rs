@@ -202,8 +202,7 @@ impl Cluster {
         }
         for (name, node) in std::iter::once(KEYSPACE).chain(TENANTS).zip(self.plan.nodes()) {
             let create = ["keyspace", "create", name, "--home", RoundPlan::region(node)];
-            // An older node does not report whether `default` requires a login.
-            let how = ["--system", "majority", "--accept-risk", "one-zone", "--no-auth"];
+            let how = ["--system", "majority", "--accept-risk", "one-zone"];
             let mut arguments: Vec<String> = create.into_iter().chain(how).map(str::to_owned).collect();
             if name == KEYSPACE && self.plan.starts_placed() {
                 arguments.extend(["--regions".to_owned(), REGIONS[..2].join(",")]);

@@ -70,17 +70,12 @@ fn revisions_are_skipped_before_the_first_uncertain_commands() {
         skipped(after_possible_loss(with_votes("majority"), Installing)),
         Some(12)
     );
-    let mut with_release_0_5 = with_votes(SMALL_PHASE_2);
-    with_release_0_5.report(1).command_format = 0;
-    let results = [with_release_0_5.recover(), with_votes(SMALL_PHASE_2).recover()].map(|outcome| {
-        let outcome = outcome.unwrap();
-        (
-            outcome.keyspaces[0].may_reuse_revisions,
-            outcome.record.unwrap().skips_revisions,
-        )
-    });
-    assert_eq!(results, [(true, false), (false, true)]);
-    assert_eq!(skipped(with_release_0_5), None);
+
+    // A survivor of release 0.5 could not apply the command.
+    let mut report = serde_json::to_value(&*with_votes(SMALL_PHASE_2).report(1)).unwrap();
+    assert!(serde_json::from_value::<NodeReport>(report.clone()).is_ok());
+    report.as_object_mut().unwrap().remove("command_format");
+    assert!(serde_json::from_value::<NodeReport>(report).is_err());
 }
 
 #[test]

@@ -95,19 +95,6 @@ fn fill(template: &str) -> String {
     text + rest
 }
 
-/// Returns the first flag that is written with a hidden alias.
-fn find_flag_alias(arguments: &[String]) -> Option<&str> {
-    let invoked = arguments
-        .iter()
-        .fold(&*GRAMMAR, |parent, word| parent.find_subcommand(word).unwrap_or(parent));
-    let aliases = invoked.get_arguments().filter_map(|arg| arg.get_all_aliases());
-    let aliases = Vec::from_iter(aliases.flatten());
-    let mut flags = arguments
-        .iter()
-        .filter_map(|word| word.strip_prefix("--")?.split('=').next());
-    flags.find(|flag| aliases.contains(flag))
-}
-
 /// Returns what is wrong with a command in a message.
 fn find_fault(command: &NamedCommand) -> Option<String> {
     let arguments = &command.arguments;
@@ -118,9 +105,6 @@ fn find_fault(command: &NamedCommand) -> Option<String> {
     let mut capitalized = arguments.iter().filter(|word| word.starts_with(char::is_uppercase));
     if let Some(word) = capitalized.find(|word| !is_open(word)) {
         return Some(format!("{word} is not a known placeholder"));
-    }
-    if let Some(alias) = find_flag_alias(arguments) {
-        return Some(format!("--{alias} is an old name"));
     }
     let words = || std::iter::once("synod").chain(arguments.iter().map(String::as_str));
     let mut error = CommandLine::try_parse_from(words()).err()?;
@@ -188,7 +172,6 @@ fn wrong_commands_are_found() {
         (r#""use: synod keyspace purge WHICH""#, true),
         (r#""synod keyspace list shows all""#, true),
         (r#""use: synod keyspace limit a --size-limit SIZE""#, false),
-        (r#""use: synod keyspace limit a --bytes SIZE""#, true),
         (r#""use: synod keyspace delete a --accept-risk all""#, true),
     ] {
         let faults = Vec::from_iter(find_in_source(source).iter().map(find_fault));

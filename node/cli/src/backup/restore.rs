@@ -73,7 +73,7 @@ pub(super) struct RestoreArgs {
     #[arg(long, value_name = "NAME", conflicts_with = "to")]
     keyspace: Option<String>,
     /// Writes a backup file for `synod snapshot restore` instead; needs no cluster
-    #[arg(long = "out", alias = "to", value_name = "FILE", conflicts_with_all = [
+    #[arg(long = "out", value_name = "FILE", conflicts_with_all = [
         "home", "regions", "all_nodes", "backup_url", "backup", "system", "accept", "bump_revision", "mark_compacted",
         "keep_revisions", "root_password_file", "no_auth", "own_ca", "shared_ca",
     ])]

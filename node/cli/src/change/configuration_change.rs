@@ -16,7 +16,7 @@ use status::GoalStatus;
 
 use super::comparison::ConfigComparison;
 use super::outcome;
-use super::request::{check_has_replica, fetch_assessment};
+use super::request::{check_has_replica, check_releases, fetch_assessment};
 use super::steps::Reconfiguration;
 use crate::configuration::{grid, region_names};
 use crate::keyspace_client::end_goal;
@@ -32,7 +32,7 @@ pub(crate) struct ReconfigureOptions {
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
     pub(crate) accept: Vec<RiskKind>,
     /// How long to wait for the change to finish. After that the command fails, and running it again resumes the change
-    #[arg(long, alias = "patience", value_name = "TIME", value_parser = parse_duration, default_value = "1h")]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "1h")]
     pub(crate) wait: Duration,
     #[command(flatten)]
     pub(crate) admin: KeyspaceEndpoints,
@@ -145,6 +145,7 @@ impl ConfigurationChange<'_> {
             }
         } else {
             check_has_replica(live, &options.admin)?;
+            check_releases(live)?;
             let round_trips = live.round_trips();
             let assessment = fetch_assessment(live, &options.admin, &options.credentials, after, ends_goal)?;
             let mut accept = options.accept.clone();

@@ -8,6 +8,7 @@ use client::admin_http::{AdminCredentials, split_keyspace};
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use control::assessment::AssessmentReport;
 use quorum::Configuration;
+use status::NodeStatus;
 
 /// Returns the endpoints of the keyspace `default` on the same nodes.
 pub(crate) fn default_endpoints(nodes: &Endpoints) -> Endpoints {
@@ -31,6 +32,21 @@ pub(super) fn check_has_replica(live: &ClusterStatus, targets: &Endpoints) -> Re
         );
     }
     Ok(())
+}
+
+/// Fails if a node runs a release before 0.8.0, which accepts some risks that a request does not list.
+pub(crate) fn check_releases(live: &ClusterStatus) -> Result<()> {
+    for (endpoint, NodeStatus { version, .. }) in &live.nodes {
+        if is_unsupported(version) {
+            bail!("{endpoint} runs {version}: use the command of that release, or see docs/upgrading.md");
+        }
+    }
+    Ok(())
+}
+
+fn is_unsupported(version: &str) -> bool {
+    let numbers = Vec::from_iter(version.split('.').map_while(|number| number.parse::<u32>().ok()));
+    matches!(numbers[..], [0, ..8, ..])
 }
 
 /// Requests a change.
@@ -65,7 +81,7 @@ pub(crate) fn fetch_assessment(
         configuration: next.proposal().clone(),
         accept: Vec::new(),
         end_goal,
-        strict: true,
+        strict: Default::default(),
         dry_run: true,
     });
     let mut cause = "none of the endpoints responds with a replica".to_owned();
@@ -93,4 +109,13 @@ pub(crate) fn fetch_assessment(
     }
     eprintln!("warning: the effect on other keyspaces is not shown, because no node has assessed the change: {cause}");
     Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn releases_before_0_8_are_unsupported() {
+        let versions = ["0.7.0", "0.7.1-rc1", "0.8.0", "0.10.0", "1.0.0"];
+        assert_eq!(versions.map(super::is_unsupported), [true, true, false, false, false]);
+    }
 }

@@ -251,7 +251,7 @@ impl Reconfiguration<'_> {
             configuration: configuration.proposal().clone(),
             accept: RiskKind::to_risks(self.accept),
             end_goal: self.ends_goal,
-            strict: true,
+            strict: Default::default(),
             dry_run: false,
         };
         let mut node = AdminClient::new(self.targets, self.credentials).at([endpoint]);

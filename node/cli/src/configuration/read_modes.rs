@@ -21,7 +21,7 @@ pub(crate) const DEFAULT_WRITE_RATE: f64 = 1.0;
 #[derive(Debug, Args)]
 pub(crate) struct WriteOptions {
     /// Lets a write wait up to this long, so that writes become visible in batches and reads wait less often
-    #[arg(long = "max-write-delay", alias = "write-within", value_name = "TIME", value_parser = parse_duration, requires = "everywhere")]
+    #[arg(long = "max-write-delay", value_name = "TIME", value_parser = parse_duration, requires = "everywhere")]
     pub(crate) write_within: Option<Duration>,
     /// The total write rate to assume in the prediction [default: the rate of the last minute; 1 for a new keyspace]
     #[arg(long, value_name = "N", value_parser = rate, requires = "everywhere")]

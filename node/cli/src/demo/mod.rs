@@ -79,7 +79,7 @@ pub struct Args {
     nodes: Vec<usize>,
     /// The quorum system, such as majority, "counts 4/2", "grid regions each-row/rows" or an expression [default:
     /// weights with which the first region commits as fast as any two nodes]
-    #[arg(long, alias = "quorum", value_name = "SYSTEM")]
+    #[arg(long, value_name = "SYSTEM")]
     system: Option<String>,
     /// Round-trip times between regions: aws, gcp (both measured in 2020), or a file with lines from,to,milliseconds
     #[arg(long, value_name = "TABLE", default_value = "aws")]

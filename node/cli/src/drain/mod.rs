@@ -60,7 +60,7 @@ Exit codes: 0 the node has no clients and does not lead default (with --force: t
 timed out, or the node did not respond.")]
 pub(super) struct Arguments {
     /// The admin address (listen.http) of the one node to drain [default: from its settings, otherwise 127.0.0.1:7480]
-    #[arg(long = "endpoints", alias = "endpoint", value_name = "HOST:PORT", env = "SYNOD_ENDPOINT", value_parser = parse_single_endpoint)]
+    #[arg(long = "endpoints", value_name = "HOST:PORT", env = "SYNOD_ENDPOINT", value_parser = parse_single_endpoint)]
     endpoint: Option<String>,
     /// The settings file of a local node, which provides defaults for the address, the admin token and the certificates
     #[arg(long, value_name = "FILE", env = "SYNOD_SETTINGS")]
@@ -72,7 +72,7 @@ pub(super) struct Arguments {
     #[arg(long, value_parser = parse_duration, default_value = "20s")]
     timeout: Duration,
     /// First waits up to this long for a maintenance permit; after that, drains without one and prints a warning
-    #[arg(long, alias = "leave", value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     wait: Option<Duration>,
     /// With --wait: stops without a permit once all running nodes have been waiting to stop for this long and none has
     /// come back

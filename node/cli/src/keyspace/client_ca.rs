@@ -19,7 +19,7 @@ pub(super) struct ClientCaArgs {
     /// The keyspace
     name: String,
     /// Requires the keyspace's own CA now, even if no node has it yet
-    #[arg(long = "own-ca", alias = "own", group = "ca")]
+    #[arg(long = "own-ca", group = "ca")]
     own: bool,
     /// Drops the requirement, so that the keyspace accepts the same clients as `default`
     #[arg(long, group = "ca")]

@@ -19,7 +19,7 @@ use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
 
 use super::goal::{GoalOptions, GoalRequest};
-use super::logins::{LOGIN_FLAGS, LostLoginError, NewKeyspace};
+use super::logins::{LOGIN_FLAGS, NewKeyspace};
 use super::placement::{PlacementChoice, PlacementOptions, backup_warning};
 use super::protection::{Protection, ProtectionOptions, describe_closed};
 use super::{reads, regions};
@@ -47,7 +47,7 @@ pub(super) struct CreateArgs {
     #[command(flatten)]
     goal: GoalOptions,
     /// Lets every node serve reads locally; each write then waits about one round trip to the farthest node
-    #[arg(long = "local-reads", alias = "read-everywhere")]
+    #[arg(long = "local-reads")]
     everywhere: bool,
     #[command(flatten)]
     writes: WriteOptions,
@@ -297,8 +297,7 @@ impl<'a> KeyspaceSpec<'a> {
             Err(error) if !self.no_auth => {
                 bail!("{error}. {LOGIN_FLAGS}; --own-ca admits only the clients of its own CA")
             }
-            // A node that reports no authentication would reject the waiver as an unknown field.
-            checked => Ok(matches!(checked, Err(LostLoginError::Required { .. }))),
+            checked => Ok(checked.is_err()),
         }
     }
 

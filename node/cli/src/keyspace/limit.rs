@@ -34,7 +34,7 @@ pub(super) struct LimitArgs {
     #[arg(long, group = "limit", conflicts_with = "writes")]
     none: bool,
     /// The maximum size of each replica's store, such as 2GiB or 500MB; 0 removes the size limit
-    #[arg(long, alias = "bytes", value_name = "SIZE", value_parser = parse_size, group = "limit")]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size, group = "limit")]
     size_limit: Option<u64>,
     #[command(flatten)]
     admin: AdminTarget,

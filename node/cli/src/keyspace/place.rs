@@ -25,6 +25,7 @@ use super::regions;
 use crate::change::comparison::ConfigComparison;
 use crate::change::membership::MembershipTracker;
 use crate::change::outcome;
+use crate::change::request::check_releases;
 use crate::keyspace_client::{AdminTarget, KeyspaceClient};
 use crate::output::{print_step, print_step_with};
 use crate::risk::RiskKind;
@@ -89,6 +90,7 @@ impl PlaceArgs {
         regions::warn_of_similar(&nodes, self.placement.choice().regions().iter().chain(&self.home));
         let plan = self.send(&nodes, true)?;
         let live = ClusterStatus::fetch_all(&nodes.admin)?;
+        check_releases(&live)?;
         let before = Configuration::new(plan.present)?;
         let after = before.followed_by(plan.planned)?;
         if !before.is_same(&after) {
@@ -133,7 +135,7 @@ impl PlaceArgs {
             system: self.system.clone(),
             accept: RiskKind::to_risks(&self.accept),
             backup: choice.backup,
-            strict: true,
+            strict: Default::default(),
             dry_run,
         })?;
         serde_json::from_value(response).context("the node's response is not a placement plan")

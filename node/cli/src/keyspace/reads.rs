@@ -32,7 +32,7 @@ pub(super) struct ReadsArgs {
     /// The keyspace; may be `default`
     name: String,
     /// Lets every node serve reads locally; each write then waits about one round trip to the farthest node
-    #[arg(long = "local-reads", aliases = ["local", "everywhere"])]
+    #[arg(long = "local-reads")]
     everywhere: bool,
     /// Lets every node confirm reads with the leader, which is the default for a new keyspace
     #[arg(long, conflicts_with_all = ["everywhere", "write_within", "writes_per_second"])]

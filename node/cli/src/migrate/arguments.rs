@@ -111,11 +111,11 @@ pub(crate) struct Arguments {
     #[arg(long, conflicts_with = "abort")]
     switch: bool,
     /// Before the switch: cancels the migration, lets the old etcd accept writes, and deletes the copy
-    #[arg(long, alias = "give-up")]
+    #[arg(long)]
     abort: bool,
     /// After the switch: stops writes to the keyspace and sends its clients back to their old addresses, where you
     /// restore an etcd from the keyspace's backup
-    #[arg(long, alias = "back", conflicts_with_all = ["dry_run", "trial", "switch", "abort"])]
+    #[arg(long, conflicts_with_all = ["dry_run", "trial", "switch", "abort"])]
     pub(super) rollback: bool,
     /// Switches even if no client has contacted the keyspace; with --abort, deletes the keyspace even if clients still
     /// contact it
@@ -156,7 +156,6 @@ struct SynodOptions {
     /// Admin addresses (listen.http) of Synod nodes, comma-separated
     #[arg(
         long,
-        alias = "endpoint",
         value_name = "HOST:PORT",
         env = ENDPOINTS_VARIABLE,
         value_delimiter = ',',

@@ -19,7 +19,6 @@ impl Args for ClientEndpoints {
         command.arg(
             Arg::new(ID)
                 .long(ID)
-                .alias("endpoint")
                 .help("Client or admin addresses of members, comma-separated; one is enough")
                 .value_name("HOST:PORT")
                 .action(ArgAction::Append)

@@ -71,7 +71,7 @@ pub(super) struct PlanArgs {
     #[arg(long)]
     leases: bool,
     /// Assumes that every node serves reads locally, which makes writes slower [default: as in the running keyspace]
-    #[arg(long = "local-reads", alias = "read-everywhere")]
+    #[arg(long = "local-reads")]
     everywhere: bool,
     #[command(flatten)]
     writes: WriteOptions,
@@ -80,13 +80,13 @@ pub(super) struct PlanArgs {
     #[arg(long, value_name = "FAILURES")]
     survive: Option<FailureCounts>,
     /// The failures that elections must survive; overrides --survive
-    #[arg(long = "elections-survive", alias = "electing", value_name = "FAILURES")]
+    #[arg(long = "elections-survive", value_name = "FAILURES")]
     electing: Option<FailureCounts>,
     /// The failures that commits must survive; overrides --survive
-    #[arg(long = "commits-survive", alias = "committing", value_name = "FAILURES")]
+    #[arg(long = "commits-survive", value_name = "FAILURES")]
     committing: Option<FailureCounts>,
     /// The maximum commit latency
-    #[arg(long = "max-commit-latency", alias = "commit-within", value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long = "max-commit-latency", value_name = "TIME", value_parser = parse_duration)]
     commit_within: Option<Duration>,
     /// Adds this quorum system to the comparison; may be repeated
     #[arg(long = "system", value_name = "SYSTEM")]

@@ -96,9 +96,6 @@ fn consequences(response: &RecoverResponse) -> Vec<String> {
     if taking(RecoveryRisk::LostWrites).any(|keyspace| keyspace.name == DEFAULT) {
         lines.push("Recent changes of the cluster may be lost too. Review: synod token list; synod member revoked; synod keyspace list");
     }
-    if response.keyspaces.iter().any(|keyspace| keyspace.may_reuse_revisions) {
-        lines.push("WARNING: a survivor runs version 0.5, so the last writes may get the revisions of lost ones. Upgrade all survivors before the recovery, or restart the clients after it.");
-    }
     if response.unconfirmed {
         lines.push(
             "WARNING: no survivor responds at its recorded address. A lost node that returns is fenced only if it \

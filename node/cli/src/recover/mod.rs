@@ -95,7 +95,7 @@ pub(super) struct Arguments {
     #[arg(default_value_if("inspect", ArgPredicate::IsPresent, None))]
     keyspace: Option<String>,
     /// The snapshot that --from writes, or the directory that --inspect writes; must not exist
-    #[arg(long = "out", alias = "to", value_name = "PATH")]
+    #[arg(long = "out", value_name = "PATH")]
     to: Option<PathBuf>,
     /// With --from: the report to write; must not exist [default: the snapshot's name with .report]
     #[arg(long, value_name = "FILE", conflicts_with = "inspect")]

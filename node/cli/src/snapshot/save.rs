@@ -40,7 +40,7 @@ pub(super) struct SaveArgs {
     #[arg(required_unless_present = "into", conflicts_with = "all_keyspaces")]
     file: Option<PathBuf>,
     /// Writes the backup into this directory, named by its time and the ID of its store
-    #[arg(long = "out", alias = "into", value_name = "DIR", conflicts_with = "file")]
+    #[arg(long = "out", value_name = "DIR", conflicts_with = "file")]
     into: Option<PathBuf>,
     /// Keeps only this many of the store's newest backups in the directory; older ones are removed once the new one is
     /// complete
@@ -50,18 +50,15 @@ pub(super) struct SaveArgs {
     /// Addresses of nodes, comma-separated: client addresses (listen.clients), or admin addresses (listen.http) with
     /// --keyspace or --all-keyspaces [default: SYNOD_CLIENT_ENDPOINTS, SYNOD_ENDPOINTS unless --user is given,
     /// ETCDCTL_ENDPOINTS or 127.0.0.1:2379; for admin addresses SYNOD_ENDPOINTS or 127.0.0.1:7480]
-    #[arg(long, alias = "endpoint", value_name = "HOST:PORT", value_delimiter = ',')]
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     endpoints: Vec<String>,
     /// Saves every keyspace into DIR/NAME, through the admin port. If one fails, the others are still saved
     #[arg(long, requires = "into")]
     all_keyspaces: bool,
     /// With --all-keyspaces: saves only the keyspaces that may be stored in this region, for one job per region
     #[arg(long, value_name = "REGION", requires = "all_keyspaces")]
-    #[arg(conflicts_with_all = ["file", "keyspace", "require_all"])]
+    #[arg(conflicts_with_all = ["file", "keyspace"])]
     region: Option<String>,
-    /// Has no effect
-    #[arg(long, hide = true, requires = "all_keyspaces", conflicts_with_all = ["file", "keyspace"])]
-    require_all: bool,
     /// Saves this keyspace, through the admin port
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,

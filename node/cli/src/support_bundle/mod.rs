@@ -39,7 +39,7 @@ Exit codes: 0 the archive was written, even if it is incomplete; 1 no node respo
 invalid usage.")]
 pub(super) struct Arguments {
     /// The archive to create, a .tar.gz file
-    #[arg(long = "out", alias = "to", value_name = "FILE")]
+    #[arg(long = "out", value_name = "FILE")]
     to: PathBuf,
     #[command(flatten)]
     admin: AdminTarget,

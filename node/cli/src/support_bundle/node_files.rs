@@ -45,7 +45,7 @@ impl NodeFiles {
             failures: Vec::new(),
         };
         let timeout = admin.nodes.timeout.saturating_add(PROCESSING_TIME);
-        let read = |path| check_response(fetch(endpoint, path, timeout)?);
+        let read = |path: &str| check_response(fetch(endpoint, path, timeout)?);
         for (path, file) in JSON_ROUTES {
             let response = read(path).and_then(|text| Ok(serde_json::from_str::<Value>(&text)?));
             if let (Ok(Value::Array(keyspaces)), "/v1/keyspaces") = (&response, path) {
@@ -63,13 +63,7 @@ impl NodeFiles {
             (settings_comparison::PATH, "settings-differences.json"),
             (&slow_writes, "slow-writes.json"),
         ] {
-            let response = fetch(endpoint, path, timeout);
-            // A node of 0.7.0 has no such route.
-            if matches!(response, Ok((404, _))) {
-                continue;
-            }
-            let text = response.map_err(anyhow::Error::from).and_then(check_response);
-            let json = text.and_then(|text| Ok(format_json(serde_json::from_str(&text)?, redactor)));
+            let json = read(path).and_then(|text| Ok(format_json(serde_json::from_str(&text)?, redactor)));
             node.add(file, json);
         }
         let metrics = read("/metrics").map(|metrics| redactor.redact_secrets(&metrics));

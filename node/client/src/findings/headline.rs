@@ -41,7 +41,7 @@ fn title_of_stopped(verdict: &Verdict) -> &'static str {
 }
 
 fn assess_working(survey: &Survey<'_>, verdict: &Verdict) -> (Level, &'static str) {
-    let mut absent = verdict.keyspaces.iter().flat_map(|it| it.absent.iter().flatten());
+    let mut absent = verdict.keyspaces.iter().flat_map(|it| it.absent.iter());
     if verdict.keyspaces.iter().any(|it| it.can_elect == Some(false)) {
         return (Level::Bad, "Writes work, but a new leader could not be elected.");
     }

@@ -118,12 +118,10 @@ fn a_failing_backup_takes_the_headline_of_a_healthy_cluster() {
 }
 
 #[test]
-fn a_silent_node_prevents_a_good_headline_unless_it_has_declined_to_report() {
+fn a_silent_node_prevents_a_good_headline() {
     let mut live = cluster("majority", &[]);
     live.nodes.pop();
     assert_eq!(report(&live, Vantage::Node, |_| {}).0.level, Level::Warn);
-    live.without_status.push(NodeId(5));
-    assert_eq!(report(&live, Vantage::Node, |_| {}).0.level, Level::Good);
 }
 
 #[test]

@@ -78,11 +78,10 @@ impl Availability {
             member.incarnation.0 > 1 && reports.all(|report| report.voter && report.started == Some(false))
         };
         let missing = live.missing_members();
-        let is_silent = |member: &Member| missing.contains(&member) && !live.without_status.contains(&member.node);
         Availability {
             running: running_nodes(live),
             rejected: down.iter().filter_map(rejection).collect(),
-            unresponsive: select(&|member| is_silent(member) && absence(member).is_none()),
+            unresponsive: select(&|member| missing.contains(&member) && absence(member).is_none()),
             unstarted: select(&|member| down.contains(&member.node) && is_unstarted(member)),
             in_maintenance: select(&|member| view.is_in_maintenance(member.node)),
             migration: statuses().find_map(|status| status.take_over.clone()),

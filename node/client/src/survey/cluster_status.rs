@@ -29,7 +29,6 @@ pub struct Endpoints {
     /// the same ports
     #[arg(
         long = "endpoints",
-        alias = "endpoint",
         value_name = "HOST:PORT",
         env = ENDPOINTS_VARIABLE,
         value_delimiter = ',',
@@ -91,8 +90,6 @@ pub struct ClusterStatus {
     pub failures: Vec<String>,
     /// The endpoints whose nodes are outside the keyspace's regions, and so have no status of it.
     pub outside: Vec<String>,
-    /// The members that have responded, but have declined to send their status.
-    pub without_status: Vec<NodeId>,
     newest: Configuration,
     newest_from: u64,
 }
@@ -287,7 +284,6 @@ impl ClusterStatus {
             nodes,
             failures,
             outside: Vec::new(),
-            without_status: Vec::new(),
             newest,
             newest_from,
         })

@@ -90,7 +90,7 @@ pub fn describe_writes(keyspace: &KeyspaceVerdict, migration: Option<&MigrationS
 }
 
 pub(crate) fn absent(keyspace: &KeyspaceVerdict) -> impl Iterator<Item = &AbsentMember> {
-    keyspace.absent.iter().flatten()
+    keyspace.absent.iter()
 }
 
 /// Returns one line for each reason not to vote, with the affected members.

@@ -54,7 +54,6 @@ impl StatusPublisher {
                 on_leave: self.in_maintenance.borrow().contains(&member.node),
                 draining: has_flag(NodeFlag::Draining),
                 can_use_reserve: has_flag(NodeFlag::CanUseReserve),
-                compares_leases_by_index: member.node == self.fixed.node || has_flag(NodeFlag::ComparesLeasesByIndex),
                 slow: contacts.is_slow(member.node),
                 configured_reluctance: contacts.configured_reluctance(member.node, self.settings.reluctance),
                 round_trip_ms: round_trip.map(|time| time.as_secs_f64() * 1000.0),

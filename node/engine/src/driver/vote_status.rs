@@ -45,7 +45,7 @@ pub(super) enum NodeFlag {
     Draining = u64::MAX,
     /// The node's disk is full, but it can vote on its reserve.
     CanUseReserve = u64::MAX - 1,
-    /// The node compares a range with a lease without scanning the range (U15). Release 0.7.0 does not.
+    /// Always set. Without it, a peer of 0.8.0 needs two round trips for a write with a lease (U15).
     ComparesLeasesByIndex = u64::MAX - 2,
 }
 

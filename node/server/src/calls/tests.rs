@@ -1,4 +1,4 @@
-//! The JSON here is that of release 0.7.0. Its nodes must understand it, so it must not change.
+//! The JSON here is that of release 0.8.0. Its nodes must understand it, so it must not change.
 
 use std::cell::RefCell;
 
@@ -107,7 +107,6 @@ fn calls_about_nodes_keep_their_json() {
     check_with(ReportTls, json!({"report_tls": tls}), json!("tls_reported"));
 }
 
-/// Releases after 0.7.0 exchange this JSON.
 #[test]
 #[rustfmt::skip]
 fn the_call_about_settings_keeps_its_json() {
@@ -119,7 +118,6 @@ fn the_call_about_settings_keeps_its_json() {
     check(Settings, json!("settings"), json!({"settings": report}));
 }
 
-/// Releases after 0.7.0 exchange this JSON.
 #[test]
 #[rustfmt::skip]
 fn the_call_about_slow_writes_keeps_its_json() {
@@ -133,7 +131,6 @@ fn the_call_about_slow_writes_keeps_its_json() {
     check(SlowWrites, json!("slow_writes"), json!({"slow_writes": [write]}));
 }
 
-/// Releases after 0.7.0 exchange this JSON.
 #[test]
 #[rustfmt::skip]
 fn the_call_about_timings_keeps_its_json() {

@@ -88,7 +88,6 @@ impl SettingsSurvey {
             return reports.clone();
         }
 
-        // A node of 0.7.0 declines the call, and so has no report.
         let peers = self.caller.connected_peers(cluster);
         let mut responses = self.caller.gather(&peers, calls::Settings);
         let mut reports = Reports::new();

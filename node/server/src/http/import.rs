@@ -31,18 +31,14 @@ pub(super) const MAX_BODY_BYTES: usize = MAX_FRAME / 3 * 4;
 
 pub(super) type ErrorResponse = (StatusCode, String);
 
-/// Returns the routes, also under the names that the CLI of 0.7.0 calls.
 pub(super) fn router() -> Router<Arc<AdminState>> {
-    let routes = |path: &str, rollback: &str| {
-        Router::new()
-            .route(path, post(propose).layer(DefaultBodyLimit::max(MAX_BODY_BYTES)))
-            .route(path, get(import_info))
-            .route(&format!("{path}/{rollback}"), post(roll_back))
-            .route(&format!("{path}/check"), post(check))
-            .route(&format!("{path}/page"), post(page))
-            .route(&format!("{path}/address/{{name}}"), get(has_address))
-    };
-    routes("/v1/migration", "rollback").merge(routes("/v1/copy", "back"))
+    let step = post(propose).layer(DefaultBodyLimit::max(MAX_BODY_BYTES));
+    Router::new()
+        .route("/v1/migration", step.get(import_info))
+        .route("/v1/migration/rollback", post(roll_back))
+        .route("/v1/migration/check", post(check))
+        .route("/v1/migration/page", post(page))
+        .route("/v1/migration/address/{name}", get(has_address))
 }
 
 async fn import_info(State(log): State<Arc<AdminState>>) -> Result<Json<ImportInfo>, ErrorResponse> {

@@ -12,7 +12,7 @@ use admin_api::maintenance::{PermitRequest, PermitStatus, RESPONSE_TIMEOUT, Stop
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use axum::routing::get;
 use axum::{Extension, Json, Router};
 use control::permits;
 use quorum::NodeId;
@@ -25,18 +25,12 @@ use super::audit::AuditEntry;
 use super::drain;
 use crate::maintenance::{MAX_PERMIT_SECONDS, MaintenanceManager, PermitError};
 
-/// Returns the routes, also under the name that the CLI and the operator of 0.7.0 call.
 pub(crate) fn router(manager: Arc<MaintenanceManager>) -> Router {
-    let routes = |path: &str| {
-        Router::new()
-            .route(path, post(request_permit))
-            .route(&format!("{path}/{{node}}"), get(preview_stop).delete(end))
-            .route(path, get(list))
-    };
-    let router = routes("/v1/maintenance")
-        .merge(routes("/v1/absence"))
-        .with_state(manager);
-    router.merge(drain::intent_router())
+    Router::new()
+        .route("/v1/maintenance", get(list).post(request_permit))
+        .route("/v1/maintenance/{node}", get(preview_stop).delete(end))
+        .with_state(manager)
+        .merge(drain::intent_router())
 }
 
 async fn list(State(manager): State<Arc<MaintenanceManager>>) -> Result<Json<Value>, PermitError> {

@@ -25,9 +25,6 @@ const NOT_ROUTES: [&str; 4] = [
     "/var/run/secrets/kubernetes.io/serviceaccount",
 ];
 
-/// The prefixes of the routes that are served only for the programs of 0.7.0.
-const OLD_NAMES: [&str; 2] = ["/v1/absence", "/v1/copy"];
-
 /// Objects that the reference describes by pointing to another object with the same fields.
 const DESCRIBED_ELSEWHERE: [&str; 4] = [
     "genesis",
@@ -84,7 +81,6 @@ fn every_route_is_documented() {
             .any(|end| REFERENCE.contains(&format!("{route}{end}")))
     };
     routes.retain(|route| !NOT_ROUTES.contains(&route.as_str()) && !is_documented(route));
-    routes.retain(|route| !OLD_NAMES.iter().any(|old| route.starts_with(old)));
     assert!(routes.is_empty(), "add these routes to http-api.md: {routes:?}");
 }
 

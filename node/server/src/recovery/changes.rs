@@ -120,7 +120,7 @@ impl RecoveryService {
                 // without a surviving replica cannot follow.
                 accept: vec![Risk::OneDisk, Risk::KeyspaceStuck],
                 end_goal: false,
-                strict: true,
+                strict: Default::default(),
                 dry_run: false,
             };
             if let ChangeResponse::Refused { reason, .. } | ChangeResponse::Unknown { reason } =

@@ -228,7 +228,6 @@ impl RecoveryService {
             name: log.keyspace.name.clone(),
             verdict: log.overall_verdict,
             from_earlier_recovery: log.overall_verdict != log.verdict,
-            may_reuse_revisions: log.may_reuse_revisions,
             resumes: false,
             deleted: self.deleted_row(log).is_some(),
             voters: surviving_voters(after, survivors)

@@ -42,8 +42,6 @@ pub(crate) enum ExecutionError {
     NotForwarded(Box<ExecutionError>),
     #[error("a node has not stored --keep-quorums: {0}. Repeat the command")]
     NotKept(Box<ExecutionError>),
-    #[error("{0} must run this version to apply the recovered log: upgrade it")]
-    NeedsUpgrade(String),
     #[error(
         "{0} trusts only the member that fenced it and the survivors of that recovery, and none of them runs in the \
          cluster. Rejoin one of those first. Otherwise stop {0}, move its data directory away, run `synod member \

@@ -7,7 +7,6 @@ use control::recovery::{RecoveryPhase, RecoveryRecord, readmit};
 use control::system_chooser::MemberFitError;
 use paxos::RiskWaivers;
 use quorum::{Configuration, Member, NodeId};
-use storage::machine::RecoveryCommand;
 use tracing::warn;
 
 use super::{ExecutionError, RecoveryService};
@@ -61,10 +60,6 @@ impl RecoveryService {
     /// U8: returns a running member from which the fenced node accepts its readmission, preferably this one.
     async fn find_sender(self: &Arc<Self>, record: &RecoveryRecord, fenced: &Member) -> Result<NodeId, ExecutionError> {
         let status = self.fetch_fence_status(fenced.node).await?;
-        let format = status.as_ref().map(|status| status.command_format);
-        if record.skips_revisions && format < Some(RecoveryCommand::SKIP_FORMAT) {
-            return Err(ExecutionError::NeedsUpgrade(fenced.name.clone()));
-        }
         let trusted = status.as_ref().map_or(&record.survivors, |status| &status.trusted);
         let cluster = self.logs.default.status();
         let running = trusted

@@ -200,7 +200,7 @@ impl RecoveryService {
                 Err(error @ ExecutionError::Peer { .. }) if record.progress.keeps_systems => {
                     return Err(ExecutionError::NotKept(error.into()));
                 }
-                // Release 0.5 rejects the call. A node that cannot store the progress gets it from the others later.
+                // A node that cannot store the progress gets it from the others later.
                 Err(ExecutionError::Peer { .. }) => {}
                 Err(error) => return Err(error),
             }

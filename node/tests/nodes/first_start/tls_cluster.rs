@@ -75,8 +75,8 @@ impl Shop {
         let timing =
             "--set timing.election_timeout=4s --set timing.request_timeout=30s --set timing.slow_node_threshold=0";
         let mut command = self.field(index, "command").to_owned();
-        // The initial members start unattended. An earlier release has put the flag into the command.
-        if index < self.initial_nodes && !command.contains("--bootstrap") {
+        // The initial members start unattended.
+        if index < self.initial_nodes {
             command += &format!(" --bootstrap={}", Timestamp(Timestamp::now().0 + 3_600_000));
         }
         format!("{command} {timing}{flags}")

@@ -210,7 +210,7 @@ async fn with_many_permissions_a_key_that_the_node_has_not_seen_costs_a_second_r
 
 /// U15.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn beside_a_member_that_would_scan_for_the_condition_a_read_barrier_replaces_it() {
+async fn a_conditional_put_takes_one_round_trip_while_a_member_is_down() {
     let status = NodeStatus {
         members: vec![MemberStatus::default()],
         ..NodeStatus::default()
@@ -219,7 +219,7 @@ async fn beside_a_member_that_would_scan_for_the_condition_a_read_barrier_replac
     fixture.write_remotely("a/1", LEASE);
     refused("a put", fixture.count_put(&fixture.eve, leased_put("e/1")).await.0);
     let (result, trips) = fixture.count_put(&fixture.ann, leased_put("a/2")).await;
-    assert_eq!((result.is_ok(), trips), (true, 2));
+    assert_eq!((result.is_ok(), trips), (true, 1));
     fixture.stop().await;
 }
 

@@ -240,17 +240,17 @@ async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted
     one.transport.shutdown().await;
 }
 
-/// Release 0.4.0 offers the wire versions 5 to 12, and release 0.7.0 offers 5 to 13.
+/// Release 0.7.0 offers the wire versions 5 to 13, and release 0.8.0 only 13.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_is_too_old_is_rejected_with_the_ways_to_upgrade() {
-    const ADVICE: &str = "upgrade the cluster through 0.7.0, or with all nodes stopped";
+    const ADVICE: &str = "upgrade the cluster through 0.8.0, or with all nodes stopped";
     let issuer = TestCa::create(CLUSTER);
-    let release = |node: u64, newest| TransportSettings {
-        wire_versions: VersionRange { oldest: 5, newest },
+    let release = |node: u64, oldest| TransportSettings {
+        wire_versions: VersionRange { oldest, newest: 13 },
         ..settings(node, issuer.credentials(&identity(node)))
     };
     let one = TestNode::start(settings(1, issuer.credentials(&identity(1)))).await;
-    let too_old = TestNode::start(release(2, 12)).await;
+    let too_old = TestNode::start(release(2, 5)).await;
     let supported = TestNode::start(release(3, 13)).await;
     too_old.set_peers(&[(1, one.port())]);
     supported.set_peers(&[(1, one.port())]);
@@ -273,7 +273,7 @@ async fn a_peer_that_is_too_old_is_rejected_with_the_ways_to_upgrade() {
         cluster_id: CLUSTER_ID,
         from: NodeId(2),
         incarnation: 1,
-        versions: VersionRange { oldest: 5, newest: 12 },
+        versions: VersionRange { oldest: 5, newest: 13 },
     };
     let end = write_raw(&issuer, &one, hello.encode().to_vec()).await.to_string();
     assert!(end.contains(ADVICE), "{end}");

@@ -20,10 +20,6 @@ use crate::frames::{Frame, FrameScope};
 /// The maximum size of a message. It holds any packet, and a report of 2000 links.
 const MAX_MESSAGE_BYTES: usize = 64 << 10;
 
-/// The value of `forwards` for a link that can be half of a detour. Release 0.7.0 opens extra detours only to a node
-/// that sends exactly this value.
-const FORWARDS: u8 = 2;
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum DetourMessage {
     /// Asks the receiver to pass a packet on to this node.
@@ -81,7 +77,7 @@ fn encode_report(report: &LinkReport) -> Bytes {
         bytes.put_u64_le(forwarder);
         bytes.put_u64_le(u64::try_from(link.age.as_millis()).unwrap_or(u64::MAX));
         bytes.put_u32_le(u32::try_from(link.round_trip.as_micros()).unwrap_or(u32::MAX));
-        bytes.put_u8(if link.forwards { FORWARDS } else { 0 });
+        bytes.put_u8(link.forwards.into());
     }
     bytes.freeze()
 }

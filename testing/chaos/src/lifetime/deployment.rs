@@ -32,7 +32,7 @@ pub(super) struct Machine {
     pub(super) host: Host,
     /// Whether commands are sent to it. They are not while it joins, leaves or is fenced.
     pub(super) is_endpoint: bool,
-    /// Whether its next start has `--bootstrap`, because the earlier release lacks `synod bootstrap`.
+    /// Whether its next start has `--bootstrap`, because `synod bootstrap` refuses the earlier release.
     pub(super) bootstraps: bool,
 }
 
@@ -122,11 +122,6 @@ impl Deployment {
             self.directory.display()
         );
         self.edit_settings(node, |settings| {
-            // The last release rejects this key.
-            let settings = match self.old {
-                Some(_) => settings.replace("early = true", ""),
-                None => settings,
-            };
             settings.replace("client_port_operations = false", "client_port_operations = true") + &tables
         })
     }

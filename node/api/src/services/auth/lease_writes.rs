@@ -71,15 +71,6 @@ impl Api {
             // A transaction cannot revoke a lease.
             _ => return Ok(None),
         };
-        // A member of release 0.7.0 would get the same result, but scan nearly all keys for it.
-        if !self
-            .status()
-            .members
-            .iter()
-            .all(|member| member.compares_leases_by_index)
-        {
-            return Ok(None);
-        }
 
         let condition = if condition.is_complete() {
             Some(condition)

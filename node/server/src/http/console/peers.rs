@@ -26,14 +26,6 @@ const MAX_AGE_PER_KEYSPACE: Duration = Duration::from_millis(20);
 /// Keeps a response far below the limit of a call.
 const KEYSPACES_PER_CALL: usize = 50;
 
-/// The responses of the connected peers about themselves.
-#[derive(Default)]
-pub(super) struct PeerNodes {
-    pub(super) overviews: Vec<NodeOverview>,
-    /// The peers that have responded without an overview, as those of 0.7.0 do.
-    pub(super) declined: Vec<NodeId>,
-}
-
 /// The responses of the connected peers about the keyspaces other than `default`.
 #[derive(Default)]
 pub(super) struct PeerKeyspaces {
@@ -45,7 +37,7 @@ pub(super) struct PeerKeyspaces {
 pub(super) struct Peers {
     /// `None` in tests without a transport.
     caller: Option<CallClient>,
-    nodes: SharedFetch<PeerNodes>,
+    nodes: SharedFetch<Vec<NodeOverview>>,
     keyspaces: SharedFetch<PeerKeyspaces>,
 }
 
@@ -59,7 +51,7 @@ impl Peers {
     }
 
     /// Returns what the peers say about themselves. `own` is this node's status of `default`.
-    pub(super) async fn nodes(&self, own: &NodeStatus) -> Arc<PeerNodes> {
+    pub(super) async fn nodes(&self, own: &NodeStatus) -> Arc<Vec<NodeOverview>> {
         let Some(caller) = self.caller.clone() else {
             return Arc::default();
         };
@@ -87,17 +79,12 @@ impl Peers {
     }
 }
 
-async fn fetch_nodes(peers: Vec<PeerAddress>, caller: CallClient, cluster_id: u64) -> PeerNodes {
-    let mut nodes = PeerNodes::default();
-    for (peer, response) in caller.call_all(&peers, calls::Overview).join_all().await {
-        match response {
-            Ok(overview) if overview.default.status.cluster_id == cluster_id => nodes.overviews.push(*overview),
-            Err(error) if error.is_response() => nodes.declined.push(peer.node),
-            _ => {}
-        }
-    }
-    nodes.overviews.sort_by_key(|overview| overview.default.status.node);
-    nodes
+async fn fetch_nodes(peers: Vec<PeerAddress>, caller: CallClient, cluster_id: u64) -> Vec<NodeOverview> {
+    let responses = caller.call_all(&peers, calls::Overview).join_all().await;
+    let mut overviews = Vec::from_iter(responses.into_iter().filter_map(|(_, response)| Some(*response.ok()?)));
+    overviews.retain(|overview| overview.default.status.cluster_id == cluster_id);
+    overviews.sort_by_key(|overview| overview.default.status.node);
+    overviews
 }
 
 async fn fetch_keyspaces(peers: Vec<PeerAddress>, caller: CallClient, asked: Vec<String>) -> PeerKeyspaces {

@@ -45,7 +45,7 @@ impl ClusterSurvey {
 
         // A peer may have failed since its response.
         let connected = own.default.status.connected_nodes();
-        let overviews = others.overviews.iter();
+        let overviews = others.iter();
         let mut nodes = vec![own];
         nodes.extend(
             overviews
@@ -54,8 +54,7 @@ impl ClusterSurvey {
         );
         let statuses = nodes.iter().map(|node| &node.default.status);
         let statuses = statuses.map(|status| (status.node.to_string(), status.clone()));
-        let mut live = ClusterStatus::from_statuses(statuses.collect(), Vec::new()).map_err(|_| NoClusterError)?;
-        live.without_status.clone_from(&others.declined);
+        let live = ClusterStatus::from_statuses(statuses.collect(), Vec::new()).map_err(|_| NoClusterError)?;
         Ok(ClusterSurvey { live, nodes })
     }
 

@@ -20,9 +20,7 @@ const CA_KEY: &str = "shop/ca/ca.key";
 fn p384_keys_are_renewed_and_rotated_to_p256_without_a_failed_request() {
     let binary = std::env::var_os("UPGRADE_FROM").map_or_else(synod_binary, PathBuf::from);
     let shop = Shop::init_with(&binary, "--tls --base-port 9340", NODES.len());
-    if shop.key_algorithm(CA_KEY) != &PKCS_ECDSA_P384_SHA384 {
-        shop.replace_keys_with_p384();
-    }
+    shop.replace_keys_with_p384();
     shop.assert_node_keys(&PKCS_ECDSA_P384_SHA384);
 
     shop.shell("cp -r shop machines");

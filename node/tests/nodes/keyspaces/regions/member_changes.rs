@@ -75,7 +75,7 @@ async fn a_change_that_stops_a_placed_keyspace_needs_its_risk_accepted() {
     let mut proposal = status.newest().expect("it has one").configuration.clone();
     assert_eq!(proposal.epoch.0, 1, "nothing has changed");
     (proposal.epoch.0, proposal.system) = (2, "counts 1/3".parse().expect("a system"));
-    let body = json!({ "configuration": proposal, "strict": true }).to_string();
+    let body = json!({ "configuration": proposal }).to_string();
     let response = outside.post("/v1/reconfigure", &body).await.expect("it answers");
     let response: Value = serde_json::from_str(&response).expect("JSON");
     let reason = response["reason"].as_str().unwrap_or_default();

@@ -90,7 +90,7 @@ function showReport(root, { causes, missing, max_age_seconds }) {
       html(
         "p",
         { class: "quiet" },
-        `The writes at ${list(missing, MAX_NAMES)} are not included: no response, or release 0.7.0.`,
+        `The writes at ${list(missing, MAX_NAMES)} are not included: no response.`,
       ),
   );
 }
