@@ -571,7 +571,7 @@ impl Cluster {
 fn settings(bucket: &str) -> Settings {
     let text = format!(
         "cluster = 'test'\nnode = 1\ndata_dir = 'data'\n\
-         certificates = {{ authority = 'ca.pem', certificate = 'node.pem', key = 'node.key' }}\n\
+         certificates = {{ ca_file = 'ca.pem', cert_file = 'node.pem', key_file = 'node.key' }}\n\
          backup = {{ url = 's3://{bucket}', interval = '1s', keep = '{}s' }}\n\
          [[member]]\nnode = 1\nname = 'a'\nregion = 'r'\naddress = '127.0.0.1:1'\n",
         KEEP.as_secs()

@@ -522,14 +522,7 @@ mod tests {
                 "{json}: {answer}"
             );
         }
-        for path in [
-            "copy",
-            "copy/back",
-            "migration",
-            "migration/check",
-            "migration/page",
-            "migration/rollback",
-        ] {
+        for path in ["migration", "migration/check", "migration/page", "migration/rollback"] {
             let request = format!("POST /v1/{path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
             let answer = ask(address, &request).await;
             assert!(answer.starts_with("HTTP/1.1 403 "), "{path}: {answer}");

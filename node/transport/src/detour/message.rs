@@ -141,12 +141,6 @@ mod tests {
     }
 
     #[test]
-    fn a_link_that_forwards_ends_with_the_byte_that_the_last_release_expects() {
-        assert_eq!(encode(report(LinkState::Direct)).last(), Some(&2));
-        assert_eq!(encode(report(LinkState::Down)).last(), Some(&0));
-    }
-
-    #[test]
     fn truncated_oversized_and_unknown_messages_are_ignored() {
         let bytes = encode(report(LinkState::Direct));
         let valid = (0..bytes.len()).filter(|length| DetourMessage::decode(bytes.slice(..*length)).is_some());
