@@ -152,7 +152,6 @@ impl LeaderState {
                     }
                     !is_confirmed
                 }
-                // Release 0.7.0 numbers its queries from 2^63, so that no endorsement covers them.
                 RoundWaiter::Question(ref question) => {
                     let QueryOrigin { member, boot, number } = question.inquirer;
                     let endorsers = || self.endorsements.endorsers(member, boot, number);

@@ -193,7 +193,7 @@ async fn cluster_status(
     conditions.extend(of_keyspaces.into_iter().chain(backed_up));
     conditions.extend(health::continuous_backup(synod));
     conditions.extend(synod.recovery.as_ref().map(RecoveryState::condition));
-    if let Some(certificates) = CertificateState::from_metrics(&read_metrics(nodes).await, now) {
+    if let Some(certificates) = CertificateState::from_metrics(&read_metrics(nodes).await) {
         let until = Timestamp::from_second(certificates.first_expiry)?;
         conditions.push(certificates.condition(&until.to_string()));
     }

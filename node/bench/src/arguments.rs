@@ -113,7 +113,6 @@ struct CommonArgs {
     /// Client addresses of the members (host:port), separated by commas
     #[arg(
         long,
-        alias = "endpoint",
         env = "SYNOD_BENCH_ENDPOINTS",
         default_value = "127.0.0.1:2379",
         value_delimiter = ','

@@ -1,7 +1,7 @@
 //! U15: evaluates "no key of this range has this lease" from the keys of the lease, without reading the range.
 //!
 //! A [`LeaseCondition`](super::auth::LeaseCondition) makes that comparison for nearly the whole store. The result must
-//! equal that of a scan, which is how release 0.7.0 evaluates it.
+//! equal that of a scan, which is how every other comparison is evaluated.
 
 use bytes::Bytes;
 

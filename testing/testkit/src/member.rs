@@ -149,18 +149,11 @@ impl Member {
         ports.map(|(_, port)| port)
     }
 
-    /// Makes the node run a released binary, and gives its certificate settings the names that all releases accept.
+    /// Makes the node run a released binary.
     pub fn use_release(&mut self, binary: impl Into<PathBuf>) {
         self.binary = binary.into();
         // Some releases reject unknown variables.
         self.fast_polling = false;
-        for (new, old) in [
-            ("ca_file", "authority"),
-            ("cert_file", "certificate"),
-            ("key_file", "key"),
-        ] {
-            self.edit_settings(|settings| settings.replacen(&format!("\n{new} ="), &format!("\n{old} ="), 1));
-        }
     }
 
     /// Starts the process. Set `bootstrap` for the first start of an initial member.

@@ -7,8 +7,6 @@ use crate::health::Condition;
 const EXPIRY_METRIC: &str = "synod_tls_certificate_expiry_timestamp_seconds";
 /// Above 0 if a certificate is due for renewal.
 const LEVEL_METRIC: &str = "synod_tls_certificate_expiry_level";
-/// For nodes that report no level: the same threshold as in the alert `SynodCertificateExpiring`, in seconds.
-const FALLBACK_MIN_VALIDITY: i64 = 21 * 24 * 3600;
 
 /// The state of the certificates of a region's nodes.
 #[derive(Copy, Clone, Debug)]
@@ -19,17 +17,14 @@ pub struct CertificateState {
 }
 
 impl CertificateState {
-    /// Reads the `/metrics` of each node at the Unix time `now`. Returns `None` if no node reports a certificate.
+    /// Reads the `/metrics` of each node. Returns `None` if no node reports a certificate.
     #[must_use]
-    pub fn from_metrics(pages: &[String], now: i64) -> Option<CertificateState> {
+    pub fn from_metrics(pages: &[String]) -> Option<CertificateState> {
         let expiries = pages.iter().flat_map(|page| read_values(page, EXPIRY_METRIC));
-        let is_due = |page: &String| match read_values(page, LEVEL_METRIC).max() {
-            Some(level) => level > 0,
-            None => read_values(page, EXPIRY_METRIC).any(|expiry| expiry - now < FALLBACK_MIN_VALIDITY),
-        };
+        let mut levels = pages.iter().flat_map(|page| read_values(page, LEVEL_METRIC));
         Some(CertificateState {
             first_expiry: expiries.min()?,
-            is_renewal_due: pages.iter().any(is_due),
+            is_renewal_due: levels.any(|level| level > 0),
         })
     }
 

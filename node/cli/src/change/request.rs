@@ -44,7 +44,8 @@ pub(crate) fn check_releases(live: &ClusterStatus) -> Result<()> {
     Ok(())
 }
 
-fn is_unsupported(version: &str) -> bool {
+/// Returns whether a node of this version cannot run beside this build.
+pub(crate) fn is_unsupported(version: &str) -> bool {
     let numbers = Vec::from_iter(version.split('.').map_while(|number| number.parse::<u32>().ok()));
     matches!(numbers[..], [0, ..8, ..])
 }

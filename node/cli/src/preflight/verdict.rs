@@ -252,6 +252,11 @@ fn check_version(node: &RunningNode) -> Option<String> {
              See \"Downgrading\" in docs/upgrading.md"
         ));
     }
+    if crate::change::request::is_unsupported(version) {
+        return Some(format!(
+            "{name} runs {version}, which cannot run beside this image. Upgrade to 0.8.0 first. See docs/upgrading.md"
+        ));
+    }
     let mut spoken = node.status.members.iter().filter_map(|member| member.wire_version);
     let wire = spoken.find(|wire| !(VERSIONS.oldest..=VERSIONS.newest).contains(wire))?;
     Some(format!(

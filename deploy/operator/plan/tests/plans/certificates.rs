@@ -23,16 +23,14 @@ fn certificates_are_valid_until_a_node_finds_one_due_for_renewal() {
             false,
         ),
         ("a client's", metrics(90, &[("node", 0), ("client", 2)]), true),
-        ("no level, and enough time", metrics(21, &[]), true),
-        ("no level, and little time", metrics(20, &[]), false),
     ] {
         let pages = [metrics(1, &[("node", 0)]), other_node];
-        let state = CertificateState::from_metrics(&pages, 0).expect("certificates");
+        let state = CertificateState::from_metrics(&pages).expect("certificates");
         assert_eq!(
             (state.first_expiry, state.condition("").holds),
             (86_400, holds),
             "{case}"
         );
     }
-    assert!(CertificateState::from_metrics(&[String::new()], 0).is_none());
+    assert!(CertificateState::from_metrics(&[String::new()]).is_none());
 }

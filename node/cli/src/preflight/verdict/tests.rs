@@ -188,6 +188,10 @@ fn the_image_must_read_the_data_and_talk_to_the_nodes() {
         "wire version 12",
         &[|_, running| running.nodes[0].status.members[1].wire_version = Some(12)],
     );
+    expect(
+        "Upgrade to 0.8.0 first",
+        &[|_, running| running.nodes[0].status.version = "0.7.0".to_owned()],
+    );
 }
 
 #[test]
