@@ -18,8 +18,6 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 # A file without blocks is read whole, as comments with commands.
 PAGES = ["README.md", "dashboards/README.md", "deploy/chart/README.md", "deploy/compose/compose.yaml"]
 PAGES += [str(page.relative_to(ROOT)) for page in sorted((ROOT / "docs").rglob("*.md")) if "```" in page.read_text()]
-# This page is generated from the help, and its blocks are usage lines with placeholders.
-PAGES.remove("docs/reference/commands.md")
 # What kubectl takes everywhere.
 EVERYWHERE = {"--context", "-n", "--namespace", "--help", "-o", "-f", "-w", "-k"}
 
