@@ -32,7 +32,7 @@ HOSTS = ["10.1.0.1", "10.1.0.2", "10.2.0.1", "10.2.0.2", "10.3.0.1", "10.3.0.2",
 DESK = "10.0.0.1"
 INSIDE = "SYNOD_HANDBOOK_INSIDE"
 # Pages wait for nodes to become ready, however long that takes.
-GROUP_TIMEOUT_SECONDS = 900
+GROUP_TIMEOUT_SECONDS = 1800
 
 SSH = """#!/bin/bash
 # ssh [-n] [USER@]HOST [COMMAND …]

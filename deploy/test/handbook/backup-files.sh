@@ -37,7 +37,7 @@ equals paid orders value order/1
 equals '' orders value other
 
 follow docs/operating/restore.md 'drain --force'
-fails . etcdctl get hello
+is_rejected etcdctl get hello
 follow docs/operating/restore.md 'bootstrap --from monday.snap'
 printed '^world$'
 equals again value hello

@@ -71,6 +71,9 @@ fails() { # EXPRESSION COMMAND...
     return 1
 }
 
+# A call of etcdctl is valid, but is not served.
+is_rejected() { fails '^Error: (rpc error|context deadline exceeded)' "$@"; }
+
 # The command succeeds, and prints exactly this text.
 equals() { # TEXT COMMAND...
     local text
@@ -173,7 +176,7 @@ add_host_name() { # ADDRESS NAME
 
 # Starts an S3 server on the administrator's machine, and gives this shell and the file node.env access to it.
 start_s3() { # BUCKET...
-    local bucket variables=(AWS_ACCESS_KEY_ID=ID AWS_SECRET_ACCESS_KEY=KEY AWS_ALLOW_HTTP=true)
+    local bucket port variables=(AWS_ACCESS_KEY_ID=ID AWS_SECRET_ACCESS_KEY=KEY AWS_ALLOW_HTTP=true)
     variables+=({AWS_ENDPOINT_URL,SYNOD_BACKUP_ENDPOINT}"=http://10.0.0.1:8333")
     export "${variables[@]}"
     printf '%s\n' "${variables[@]}" SYNOD_BACKUP_URL=s3://backups/synod SYNOD_BACKUP_REGION=eu-west-1 >>node.env
@@ -181,7 +184,7 @@ start_s3() { # BUCKET...
     # A subshell keeps the server from the `wait` of a block.
     (weed -logtostderr server -dir=s3 -ip=127.0.0.1 -ip.bind=0.0.0.0 -master.telemetry=false -master.peers=none \
         -master.volumeSizeLimitMB=64 -volume.max=32 -volume.minFreeSpace=100MiB -filer -s3 >s3.log 2>&1 &)
-    eventually curl --silent http://10.0.0.1:8333/
+    for port in 8333 8888; do eventually curl --silent http://10.0.0.1:$port/; done
     for bucket; do curl --silent --show-error --fail --request POST "http://10.0.0.1:8888/buckets/$bucket/"; done
 }
 

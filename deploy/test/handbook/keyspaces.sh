@@ -27,7 +27,7 @@ follow docs/operating/keyspaces.md 'backup rollback'
 equals paid orders value order/1
 
 follow docs/operating/keyspaces.md 'keyspace delete'
-fails . orders etcdctl get order/1
+fails 'is deleted' orders etcdctl get order/1
 synod keyspace undelete orders
 eventually equals paid orders value order/1
 

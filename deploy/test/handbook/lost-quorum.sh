@@ -17,7 +17,7 @@ link() { # add|del
 
 link add
 use_machines 10.3.0.1
-eventually fails 'WRITES DO NOT WORK' synod status --check
+eventually equals n3 node_status 10.3.0.1 '[.members[] | select(.connected) | .name] | join(" ")'
 synod recover --lost n1,n2 --yes --accept-risk lost-writes
 at 10.3.0.1:2479 etcdctl put order/1 recovered
 recovered=$(at 10.3.0.1:2479 revision)
@@ -34,11 +34,13 @@ eventually equals original at 10.3.0.1:2479 value order/1
 follow docs/outages/abandon-a-recovery.md 'synod backup list'
 printed 'the history of an abandoned recovery. Move it out of the archive: s3://backups/synod/example-'
 
+# Two disks then lack an election quorum.
+synod quorum apply --system 'counts 3/2' --accept-risk one-node-stops
 etcdctl put hello last
 last=$(revision)
 crash 10.2.0.1
 crash 10.3.0.1
-eventually fails . synod snapshot save orders.snap --keyspace orders --endpoints 10.1.0.1:7480
+eventually fails allow-stale synod snapshot save orders.snap --keyspace orders --endpoints 10.1.0.1:7480
 follow docs/reference/behaviour/backups.md '--allow-stale'
 shows '^revision +2$' synod snapshot status orders.snap
 

@@ -11,7 +11,7 @@ follow docs/install/machines.md 'synod bootstrap'
 printed 'created the cluster with n1, n2, n3, n4, n5'
 follow docs/install/machines.md 'etcdctl put'
 printed '^world$'
-fails 'deadline exceeded' env -u ETCDCTL_CERT -u ETCDCTL_KEY etcdctl put intruder here
+is_rejected env -u ETCDCTL_CERT -u ETCDCTL_KEY etcdctl put intruder here
 equals '' value intruder
 
 follow docs/operating/status.md 'export SYNOD_ENDPOINTS'

@@ -53,7 +53,8 @@ shows 'n6 .*all certificates' synod member revoked
 
 # The page says that this needs an open client port.
 use_machines 10.1.0.1
-fails client_port_operations etcdctl member add n6 --learner --peer-urls 'http://10.3.0.2:7400?region=ap-northeast-1&name=n6'
+fails client_port_operations etcdctl member add n6 --learner \
+    --peer-urls 'http://10.3.0.2:7400?region=ap-northeast-1&name=n6'
 restart_with 10.1.0.1 SYNOD_ADMIN_CLIENT_PORT_OPERATIONS=true
 wait_until_healthy
 follow docs/reference/behaviour/membership.md 'etcdctl member add'

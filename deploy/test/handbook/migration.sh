@@ -28,7 +28,7 @@ eventually old etcdctl endpoint health
 for number in 1 2 3; do old etcdctl put order/$number paid; done
 follow docs/operating/migrate-from-etcd.md '--home eu-west-1' '--home eu-west-1' '--home eu-west-1 &'
 eventually printed 'in sync at revision 4; all 3 keys compared'
-fails . orders etcdctl get order/1
+is_rejected orders etcdctl get order/1
 stop $!
 synod migrate https://10.9.0.1:2379 "${tls[@]}" --keyspace orders --switch --yes
 fails 'corrupt|space' old etcdctl put order/4 paid
@@ -37,7 +37,7 @@ orders etcdctl put order/4 paid
 
 follow docs/operating/migrate-from-etcd.md '--rollback'
 printed 'orders is frozen at revision 5'
-fails . orders etcdctl put order/5 paid
+is_rejected orders etcdctl put order/5 paid
 start_etcd back https
 eventually equals paid old value order/4
 equals 5 old revision

@@ -8,11 +8,11 @@ create_cluster example --node 10.1.0.1,us-east-1,a --node 10.2.0.1,eu-west-1,a -
 follow docs/operating/placement.md 'keyspace create'
 at 10.2.0.1:2479 etcdctl put order/1 paid
 equals paid at 10.3.0.1:2479 value order/1
-fails . at 10.1.0.1:2479 etcdctl get order/1
+is_rejected at 10.1.0.1:2479 etcdctl get order/1
 
 synod keyspace create users --home us-east-1
 at 10.1.0.1:2579 etcdctl put ann clerk
-is_placed() { shows 'users.*placed in' synod keyspace list && fails . at 10.1.0.1:2579 etcdctl get ann; }
+is_placed() { shows 'users.*placed in' synod keyspace list && is_rejected at 10.1.0.1:2579 etcdctl get ann; }
 follow docs/operating/placement.md '--all-nodes' --before 'synod keyspace place users --all' 'eventually is_placed'
 eventually equals clerk at 10.1.0.1:2579 value ann
 

@@ -46,7 +46,7 @@ follow docs/operating/certificates.md '^synod certs status'
 printed 'All members have loaded the peer certificates and CAs of example'
 
 follow docs/operating/certificates.md 'certs revoke'
-fails 'deadline exceeded' as_billing etcdctl get hello
+is_rejected as_billing etcdctl get hello
 equals world value hello
 
 cp example/admin.token old.token

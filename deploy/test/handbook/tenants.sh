@@ -13,11 +13,11 @@ follow docs/operating/tenants.md '--own-ca'
 printed 'orders is limited to 1.9 GiB'
 equals world as_tenant app value hello
 equals default value hello
-fails . at orders.synod.example:2379 etcdctl get hello
+is_rejected at orders.synod.example:2379 etcdctl get hello
 
 synod certs client --dir orders --name other
 follow docs/operating/tenants.md 'certs revoke'
-eventually fails . as_tenant app etcdctl get hello
+eventually is_rejected as_tenant app etcdctl get hello
 equals world as_tenant other value hello
 
 cp orders/ca.pem old-ca.pem
