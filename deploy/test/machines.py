@@ -34,6 +34,8 @@ def root(own: Path) -> Path:
     (made / "usr/bin/systemctl").chmod(0o755)
     shutil.copy(HERE / "confinement.py", made / "usr/bin/confinement.py")
     (made / "usr/bin/synod").unlink(missing_ok=True)
+    # Otherwise each installation of a package indexes all manual pages.
+    (made / "var/lib/man-db/auto-update").unlink(missing_ok=True)
     for folder in ("etc/synod", "var/lib/synod"):
         shutil.rmtree(made / folder, ignore_errors=True)
     return made

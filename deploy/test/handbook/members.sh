@@ -49,7 +49,7 @@ wait_until_healthy
 follow docs/operating/remove-node.md 'member allow'
 printed 'node 6: no certificate is revoked, and it may join'
 follow docs/operating/remove-node.md 'node 6: all certificates'
-shows 'n6 .*all certificates' synod member revoked
+shows '\(6\) .*all certificates' synod member revoked
 
 # The page says that this needs an open client port.
 use_machines 10.1.0.1
