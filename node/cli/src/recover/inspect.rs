@@ -43,7 +43,8 @@ fn inspect(directories: &[PathBuf], settings: &Path, keyspace: Option<&str>, to:
     let layers = SettingsLayers::new()
         .with_file(settings)?
         .with_environment(environment());
-    let settings = Settings::resolve(&layers)?;
+    let mut settings = Settings::resolve(&layers)?;
+    settings.load_initial_configuration(&disks[0])?;
     ensure!(
         settings.cluster_id().0 == record.cluster_id,
         "the settings are for another cluster than the fenced data"
@@ -157,8 +158,7 @@ fn find_fenced(dir: &Path) -> Result<(PathBuf, RecoveryRecord)> {
 }
 
 /// Returns the logs of which the disks have replicas, beginning with `default`. Adds unreadable records to `errors`.
-fn find_logs(disks: &[PathBuf], mut node: Settings, errors: &mut Vec<String>) -> Result<Vec<FencedLog>> {
-    node.load_initial_configuration(&disks[0])?;
+fn find_logs(disks: &[PathBuf], node: Settings, errors: &mut Vec<String>) -> Result<Vec<FencedLog>> {
     let mut logs = BTreeMap::new();
     for disk in disks {
         for record in KeyspaceRecord::load_all(disk) {
