@@ -50,7 +50,7 @@ stop $!
 old etcdctl user add ann:password
 old etcdctl snapshot save etcd.db
 stop $etcd
-follow docs/reference/behaviour/migration.md '--users-from' --switch '--synod-cacert shop/ca/ca.pem --switch'
+follow docs/reference/behaviour/migration.md '--users-from'
 equals paid orders value order/4
 equals ann orders etcdctl user list
 
