@@ -6,7 +6,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 # The commit of the last release, as in `dev`.
-LAST_RELEASE = "eb716fb0"
+LAST_RELEASE = "6ac03a3f"
 
 
 def manual(page: str, words: str) -> str:
