@@ -29,19 +29,23 @@ from rig.cluster import Failed, run_script
 from rig.rows import number
 
 WORST_CELLS = 12
+CPU_SECONDS = 0.15
 
 
 @dataclass(frozen=True)
 class Scenario:
     work: Callable[[Run, int], Awaitable[None]]
     size: int
-    # A size outside these limits is replaced by the nearest one.
     min_size: int = 10
     max_size: int = 1_000_000
     # With None, the size is the number of members.
     members: int | None = 1
     tls: bool = False
     has_etcd: bool = True
+
+    def limit(self, size: int) -> int:
+        """Returns the nearest size that the scenario supports."""
+        return min(max(size, self.min_size), self.max_size)
 
 
 SCENARIOS = {
@@ -103,17 +107,23 @@ async def perform(scenario: Scenario, size: int, run: Run) -> None:
         run.disconnect()
 
 
+def measure_store(
+    scenario: Scenario, size: int, name: str, costs: dict[str, Cost], arguments: argparse.Namespace
+) -> None:
+    """Fills in the costs, so the caller keeps those from before a failure."""
+    random.seed(1)
+    with start_store(name, Setup(members=scenario.members or size, tls=scenario.tls), arguments) as store:
+        asyncio.run(perform(scenario, size, Run(store, costs)))
+
+
 def measure(result: Result, arguments: argparse.Namespace) -> bool:
     """Fills in the costs, and returns whether the scenario ran to its end on each store."""
     scenario, is_complete = SCENARIOS[result.name], True
-    setup = Setup(members=scenario.members or result.size, tls=scenario.tls)
     for name, costs in ((SYNOD, result.synod), (ETCD, result.etcd)):
         if name == ETCD and (arguments.without_etcd or not scenario.has_etcd):
             continue
-        random.seed(1)
         try:
-            with start_store(name, setup, arguments) as store:
-                asyncio.run(perform(scenario, result.size, Run(store, costs)))
+            measure_store(scenario, result.size, name, costs, arguments)
         except Failed as error:
             print(f"feature_costs: {result.name}: {error}", file=sys.stderr)
             is_complete = False
@@ -122,7 +132,7 @@ def measure(result: Result, arguments: argparse.Namespace) -> bool:
 
 def sizes_of(scenario: Scenario, arguments: argparse.Namespace) -> list[int]:
     sizes = arguments.size or [round(scenario.size * scale) for scale in arguments.scale or [1]]
-    return sorted({min(max(size, scenario.min_size), scenario.max_size) for size in sizes})
+    return sorted({scenario.limit(size) for size in sizes})
 
 
 def report(results: list[Result]) -> None:
@@ -151,7 +161,7 @@ def parse_arguments() -> argparse.Namespace:
     sizes = parser.add_mutually_exclusive_group()
     sizes.add_argument("--scale", type=positive(float), action="append", help="multiplies each n; may be repeated")
     sizes.add_argument("--size", type=positive(int), action="append", help="replaces each n; may be repeated")
-    add("--cpu-seconds", type=positive(float), default=0.15, help="of a cell that can be repeated [default: 0.15]")
+    add("--cpu-seconds", type=positive(float), default=CPU_SECONDS, help="of a repeated cell [default: %(default)s]")
     add("--timeout", type=positive(float), default=300, help="seconds for a scenario on one store [default: 300]")
     add_cluster_options(parser, any_system=False)
     return parser.parse_args()

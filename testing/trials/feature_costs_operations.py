@@ -8,6 +8,7 @@ from pathlib import Path
 import kube_usage as usage
 from feature_costs_run import ALL, LEASE_SECONDS, TIMER_SECONDS, Cost, Run
 from feature_costs_run import call_for_each, checked, fill, key, open_watches, put, watch_and_close
+from kube_run import RESOLUTION_CPU_SECONDS
 from kube_stores import ETCD
 from rig.client import Stream
 
@@ -51,7 +52,8 @@ async def measure_start(run: Run, name: str, keys: int) -> None:
 async def measure_idle_second(run: Run) -> None:
     await run.settle()
     run.idle_rate = await run.cpu_rate(IDLE_SECONDS)
-    run.costs["one idle second"] = Cost(run.idle_rate * 1e6)
+    resolution = RESOLUTION_CPU_SECONDS * run.store.members / IDLE_SECONDS
+    run.costs["one idle second"] = Cost(run.idle_rate * 1e6, resolution * 1e6)
 
 
 def restore_command(run: Run) -> list[str]:

@@ -13,6 +13,7 @@ from typing import Any
 
 import kube_usage as usage
 from kube_client import in_parallel
+from kube_run import RESOLUTION_CPU_SECONDS
 from kube_stores import Store
 from rig.client import Client, Stream, under
 from rig.cluster import Failed, require
@@ -93,6 +94,8 @@ async def watch_and_close(client: Client, watches: list[Fields], events: int = 0
 class Cost:
     # CPU microseconds per operation, unless the name of the cell has another unit.
     value: float
+    # The largest difference that timers and background work alone can cause.
+    resolution: float = 0
     # Whether the operations took less CPU time than the idle members did meanwhile.
     is_noisy: bool = False
 
@@ -200,7 +203,9 @@ class Run:
 
         idle = self.idle_rate * (time.monotonic() - started)
         used = max(0, self.cpu_seconds() - before - idle)
-        self.costs[name] = Cost(used * 1e6 / steps / operations, is_noisy=used <= idle)
+        resolution = RESOLUTION_CPU_SECONDS * self.store.members + idle
+        unit = 1e6 / steps / operations
+        self.costs[name] = Cost(used * unit, resolution * unit, is_noisy=used <= idle)
 
     def _create_tls_context(self) -> ssl.SSLContext:
         self.store.run_once([self.synod, "certs", "client", "--dir=certs", "--name=app", "--offline"])

@@ -35,6 +35,7 @@ from rig.cluster import Cluster, Failed, run_script
 from rig.rows import PREFILL, median_and_range, number
 
 SUBJECT = "Synod"
+DURATION_SECONDS = 4
 # A measurement starts when the members have been idle for this long.
 IDLE_SECONDS = 0.4
 THROUGHPUT, LATENCY, CPU_TIME = "requests per second", "p99 latency, ms", "CPU ms per operation"
@@ -182,7 +183,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--etcd", type=executable, help="the binary to compare with [default: version 3.5 or newer, installed or downloaded]")
     parser.add_argument("--only", type=among(*workloads), default=workloads, help=f"some of {','.join(workloads)}")
     parser.add_argument("--rounds", type=int, default=5, help="runs of each workload on each store [default: %(default)s]")
-    parser.add_argument("--duration", type=int, default=4, help="seconds of each throughput measurement [default: %(default)s]")
+    parser.add_argument("--duration", type=int, default=DURATION_SECONDS, help="seconds of each load [default: %(default)s]")
     add_cluster_options(parser)
     parser.set_defaults(scale=1, timeout=1800, perf=None)
     arguments = parser.parse_args()

@@ -43,6 +43,7 @@ class Workload:
     is_default: bool = True
 
 
+MIN_SCALE = 0.01
 REPLICATED = Setup(members=3)
 BUDGETED = Setup(memory_budget_mib=kube_scale.BUDGET_MIB, etcd_quota_gib=32)
 WORKLOADS = {
@@ -75,6 +76,8 @@ async def execute(workload: Workload, run: Run) -> None:
 
 def measure(name: str, store_name: str, arguments: argparse.Namespace) -> tuple[list[Measurement], bool]:
     """Returns the phases that were completed, and whether the workload succeeded."""
+    _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
     with start_store(store_name, WORKLOADS[name].setup, arguments) as store:
         run = Run(store_name, store)
         try:
@@ -123,8 +126,8 @@ def parse() -> argparse.Namespace:
     add_cluster_options(parser, any_system=False)
     arguments = parser.parse_args()
     arguments.stores = arguments.stores or [SYNOD, ETCD, *([BASELINE] if arguments.baseline else [])]
-    if not 0.01 <= arguments.scale < math.inf or arguments.rounds < 1:
-        parser.error("--scale must be at least 0.01, and --rounds at least 1")
+    if not MIN_SCALE <= arguments.scale < math.inf or arguments.rounds < 1:
+        parser.error(f"--scale must be at least {MIN_SCALE}, and --rounds at least 1")
     if BASELINE in arguments.stores and not arguments.baseline:
         parser.error("name the binary of the baseline with --baseline")
     if "apiserver" in arguments.only and not shutil.which("kube-apiserver"):
@@ -136,8 +139,6 @@ def parse() -> argparse.Namespace:
 
 def main() -> int:
     arguments = parse()
-    _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
     report, all_succeeded = Report(arguments.stores), True
     report.begin(arguments.scale)
     for name in arguments.only:
