@@ -12,9 +12,9 @@ One copy should be enough, even if clients write fast and journals are short: mo
 longer than all the rest: with --filled DIR the voters' folders stay in DIR, and the next run begins with them.
 
 Example:
-  node/bench/catch_up.py --synod target/release/synod --mebibytes 2048
-  node/bench/catch_up.py --synod target/release/synod --mebibytes 160 --value-size 128     (1.3 million keys)
-  node/bench/catch_up.py --synod target/release/synod --mebibytes 10240 --filled /var/tmp/ten
+  ./dev trial catch-up --mebibytes 2048
+  ./dev trial catch-up --mebibytes 160 --value-size 128     (1.3 million keys)
+  ./dev trial catch-up --mebibytes 10240 --filled /var/tmp/ten
 
 Exit codes: 0 measured; 1 a cluster did not start, the generator failed, or a requirement was missed; 2 wrong arguments.
 """
@@ -32,7 +32,7 @@ import threading
 import time
 import urllib.request
 
-from clusters import Failed, Synod, fetch, free_port, run_script
+from rig.cluster import Failed, Synod, fetch, free_port, run_script
 
 VOTERS = 3
 PATIENCE_SECONDS = 1800

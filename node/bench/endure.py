@@ -6,8 +6,8 @@ number of answers, the longest time without any answer, the bytes of each node's
 summary; the plot shows whether disk use stays flat.
 
 Examples:
-  node/bench/endure.py --synod target/release/synod --minutes 60 --csv docs/reference/endurance.csv --svg docs/reference/endurance.svg
-  node/bench/endure.py --minutes 2 --set storage.reserve_bytes=1GiB
+  ./dev trial endure --minutes 60 --csv docs/reference/endurance.csv --svg docs/reference/endurance.svg
+  ./dev trial endure --minutes 2 --set storage.reserve_bytes=1GiB
 
 Exit codes: 0 measured; 1 the cluster or the generator failed; 2 wrong arguments.
 """
@@ -22,7 +22,7 @@ import sys
 import tempfile
 import time
 
-from clusters import Failed, Synod, fetch, run_script
+from rig.cluster import Failed, Synod, fetch, run_script
 
 MIB = 1 << 20
 

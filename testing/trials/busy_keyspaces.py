@@ -36,7 +36,7 @@ from options import add_cluster_options, executable
 from results import machine
 from rig import generator
 from rig.cluster import Failed, fetch, free_port, run_script
-from rig.rows import median_and_range, number
+from rig.formatting import median_and_range, number
 from simulated_disk import Counters, SimulatedDisk, compile_library
 
 KEYS = 100_000

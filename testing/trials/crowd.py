@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures puts a second while other clients list all keys, for etcd and for Synod.
 
-Three members of each run on loopback, one system after the other, as in compare.py. Each is filled, then measured alone, then beside
+Three members of each run on loopback, one system after the other. Each is filled, then measured alone, then beside
 readers of each kind: pages of one key, pages of 500, and counts. The leader should be the same at the end.
 
 Example:

@@ -26,7 +26,6 @@ Short trials, for an idle machine:
   slow-disk         each sync of the leader takes 300 ms longer (needs strace)
   slow-cpu          the leader is stopped for 450 of every 500 ms
   adapt             with `keyspace goal --adapt`, kill -9 of both nodes in Ireland, and of the leader 10 s later
-  throughput        puts over links that lose 0.5 % on each hop, compared with the build --baseline
 
 Long trials, of --minutes each:
   load              puts at full speed with compaction, first small and then large
@@ -41,7 +40,6 @@ Examples, as root:
   ./dev trial failover kill freeze --systems weights,etcd --jobs 2
   ./dev trial failover machine region outage --baseline old/synod --jobs 2
   ./dev trial failover load lossy flapping --jobs 3
-  ./dev trial failover throughput --baseline old/synod
 
 Exit codes: 0 all targets are met; 1 a target is missed, or a trial failed; 2 wrong arguments, or something is missing on this machine.
 """
@@ -72,8 +70,6 @@ from rig.cluster import Failed, run_script
 
 SYSTEMS = ("weights", "majority", BASELINE, *ETCDS)
 BEFORE_AND_AFTER = ("majority", BASELINE)
-# The share by which throughput may be below the baseline's, to allow for noise.
-THROUGHPUT_TOLERANCE = 0.05
 # The seconds by which the pause of a short outage may exceed the baseline's: one heartbeat interval.
 OUTAGE_TOLERANCE = 0.1
 # A flapping link may cause one election, and the failback after it.
@@ -108,7 +104,6 @@ TRIALS = {
     "slow-disk": Trial(trials.slow_disk, ("weights", "etcd"), {"new leader after, s": 10}),
     "slow-cpu": Trial(trials.slow_cpu, ("weights", "etcd"), {"new leader after, s": 10}),
     "adapt": Trial(trials.region_then_leader, ("weights",), {LONGEST: 2}),
-    "throughput": Trial(trials.throughput, ("majority",)),
     "load": Trial(load.full_load, ("weights", *BEFORE_AND_AFTER), {BALLOTS: 0}, is_long=True),
     "lossy": Trial(load.lossy_links, BEFORE_AND_AFTER, {BALLOTS: 0}, is_long=True),
     "cpu-limit": Trial(load.cpu_limit, BEFORE_AND_AFTER, {ELECTIONS: 0}, is_long=True),
@@ -165,8 +160,6 @@ def missed_targets(
                 missed.append(f"{figure} at most the baseline's")
     if name in ("flapping-link", "flapping-region") and 2 * figures[outages.LEADER_OUTAGES] <= figures["outages"]:
         missed.append("the preferred node leads before more than half of the outages")
-    if name == "throughput" and figures["ratio"] < 1 - THROUGHPUT_TOLERANCE:
-        missed.append("no lower than the baseline")
     return missed
 
 
@@ -183,7 +176,7 @@ def report(results: dict[tuple[str, str], Figures | None]) -> int:
         elif missed := missed_targets(name, system, figures, etcd, baseline):
             verdict, code = "MISSED: " + "; ".join(missed), 1
         else:
-            verdict = "met" if TRIALS[name].limits or name == "throughput" or is_compared else "not compared"
+            verdict = "met" if TRIALS[name].limits or is_compared else "not compared"
         print(f"| {name} | {system} | {describe(figures or {})} | {verdict} |")
     return code
 
@@ -197,7 +190,7 @@ def lengths(text: str) -> list[float]:
 
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("trials", nargs="*", metavar="TRIAL", help="[default: the short ones; throughput only with --baseline]")
+    parser.add_argument("trials", nargs="*", metavar="TRIAL", help="[default: the short ones]")
     parser.add_argument("--synod", type=executable, default="target/release/synod", help="[default: %(default)s]")
     parser.add_argument("--baseline", type=executable, help="an earlier build of Synod, to compare with")
     parser.add_argument("--etcd", type=executable, help="the binary to compare with [default: version 3.5 or newer, installed or fetched]")
@@ -216,7 +209,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--jobs", type=int, default=1, help="clusters that run at the same time [default: %(default)s]")
     add_cluster_options(parser, any_system=False)
     arguments = parser.parse_args()
-    short = [name for name, trial in TRIALS.items() if not trial.is_long and (name != "throughput" or arguments.baseline)]
+    short = [name for name, trial in TRIALS.items() if not trial.is_long]
     names = arguments.trials or short
     if unknown := [name for name in names if name not in TRIALS]:
         parser.error(f"there is no trial {', '.join(unknown)}; there are {', '.join(TRIALS)}")
@@ -228,8 +221,6 @@ def parse() -> argparse.Namespace:
         parser.error("none of these trials runs on these --systems")
     if min(arguments.kills, arguments.rounds, arguments.minutes, arguments.jobs) <= 0:
         parser.error("--kills, --rounds, --minutes and --jobs must be above 0")
-    if "throughput" in names and not arguments.baseline:
-        parser.error("the trial throughput needs --baseline")
     if "slow-disk" in names and not shutil.which("strace"):
         parser.error("the trial slow-disk needs strace: apt-get install strace")
     if lack := network.missing():

@@ -62,7 +62,6 @@ class ZonedSynod(Far, Synod):
         return super().begin([*launchers[index], *command] if launchers else command, index)
 
     def more(self, index: int) -> list[str]:
-        # A baseline build may know only the old name of `admin.token_file`.
         return ["--set", f"reluctance={self.arguments.reluctances[index]}", "--set", f"admin.token_file={TOKEN_FILE}"]
 
     def member_keys(self, index: int) -> str:

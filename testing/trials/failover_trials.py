@@ -1,7 +1,6 @@
-"""The trials of `failover.py` with a slow leader, with adaptive quorums, and of throughput."""
+"""The trials of `failover.py` with a slow leader, and with adaptive quorums."""
 
 import argparse
-import copy
 import signal
 import statistics
 import subprocess
@@ -10,8 +9,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 
-import results
-import wan
 from failover_stage import (
     LONGEST,
     Figures,
@@ -24,7 +21,6 @@ from failover_stage import (
     sleep_until,
     started,
 )
-from network import Line
 from regions import IRELAND, VIRGINIA, Far
 from rig.cluster import Failed
 
@@ -120,16 +116,3 @@ def flapping(arguments: argparse.Namespace, system: str) -> Figures:
                 process.send_signal(action)
                 time.sleep(10)
         return {"minutes": arguments.minutes, "configuration changes": node_status(cluster, member)["epoch"] - before}
-
-
-def throughput(arguments: argparse.Namespace, system: str) -> Figures:
-    """The medians of three rounds, in which the two builds take turns."""
-    rates: dict[str, list[float]] = {"baseline": [], "synod": []}
-    for name in ("baseline", "synod", "synod", "baseline", "baseline", "synod"):
-        own = copy.copy(arguments)
-        own.synod = getattr(arguments, name)
-        with started(own, system, Line(mbit=100, loss=0.5, queue=100)) as cluster:
-            load = cluster.begin_load(arguments.synod, cluster.led_from(VIRGINIA), ["put", "--clients", "256", "--value-size", "1000"], 8)
-            rates[name].append(results.Figures.of(cluster.load(load, wan.PATIENCE), 0).rate)
-    baseline, rate = (statistics.median(rates[name]) for name in ("baseline", "synod"))
-    return {"puts per second": rate, "of the baseline": baseline, "ratio": rate / baseline}

@@ -26,7 +26,7 @@ from options import add_cluster_options, among, executable, positive
 from results import machine, markdown
 from rig import peer
 from rig.cluster import Failed, run_script
-from rig.rows import number
+from rig.formatting import number
 
 WORST_CELLS = 12
 CPU_SECONDS = 0.15

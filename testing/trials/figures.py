@@ -32,10 +32,11 @@ from options import add_cluster_options, among, executable
 from results import machine
 from rig import generator, peer
 from rig.cluster import Cluster, Failed, run_script
-from rig.rows import PREFILL, median_and_range, number
+from rig.formatting import median_and_range, number
 
 SUBJECT = "Synod"
 DURATION_SECONDS = 4
+PREFILL = " --prefill"
 # A measurement starts when the members have been idle for this long.
 IDLE_SECONDS = 0.4
 THROUGHPUT, LATENCY, CPU_TIME = "requests per second", "p99 latency, ms", "CPU ms per operation"

@@ -1,15 +1,13 @@
 #!/usr/bin/env python3
-"""Measures what many keyspaces cost, and how much they disturb each other. All nodes run on loopback, with the generator.
+"""Measures how much keyspaces disturb each other. All nodes run on loopback, with the generator.
 
-  idle         processor time and memory of a node for each unused keyspace
   neighbour    puts and reads in a quiet keyspace, alone and beside another whose 256 clients write as fast as they can.
                Each round runs the writers alone, the quiet keyspace alone, and both. Ratios are within a round; figures are medians.
   small        twenty keyspaces with ten puts a second each, against twenty clusters of etcd
-  disk         puts in ten keyspaces at once against the same clients in one, on disks whose sync takes 5 and 20 ms
   death        how long after `kill -9` of the node that leads every keyspace all are led again, against one keyspace
 
 Example:
-  ./dev trial keyspaces --count 100 --only idle,death
+  ./dev trial keyspaces --count 100 --only death
 
 Exit codes: 0 measured; 1 a cluster did not start or the generator failed; 2 wrong arguments.
 """
@@ -28,7 +26,7 @@ from options import add_cluster_options
 from rig import generator, peer
 from rig.cluster import Cluster, Etcd, Failed, Synod, fetch, free_port, run_script
 
-PARTS = ["idle", "neighbour", "small", "disk", "death"]
+PARTS = ["neighbour", "small", "death"]
 
 # So long the members have to put in order what was created.
 REST_SECONDS = 10
@@ -97,24 +95,6 @@ def latency(run: dict[str, Any], quantile: str) -> float:
     return max(float(kind[quantile]) for kind in run["latency_ms"].values() if kind["requests"] > 0)
 
 
-def idle(arguments: argparse.Namespace) -> None:
-    with Keyspaces(arguments, arguments.members, 0) as cluster:
-
-        def used() -> tuple[float, float]:
-            time.sleep(REST_SECONDS)
-            before = cluster.cpu_seconds()
-            time.sleep(arguments.duration)
-            share = (cluster.cpu_seconds() - before) / arguments.duration / cluster.members
-            return 100 * share, cluster.resident_mib() / cluster.members
-
-        alone, memory_alone = used()
-        cluster.create(arguments.count)
-        share, memory = used()
-        each, mib = (share - alone) / arguments.count, (memory - memory_alone) / arguments.count
-        print(f"idle       {arguments.count} on {cluster.members} nodes: {share:.1f} % of a processor on each node, {alone:.1f} % without any")
-        print(f"           one takes {each:.3f} % of a processor and {mib:.1f} MiB on a node", flush=True)
-
-
 def neighbour_round(cluster: Keyspaces, workloads: list[str]) -> dict[str, dict[str, float]]:
     """The figures of one round, for each quiet workload."""
     time.sleep(THROTTLING_ENDS_SECONDS)
@@ -175,17 +155,6 @@ def small(arguments: argparse.Namespace) -> None:
         measure("etcd", etcds, [[etcd.url(index) for index in range(etcd.members)] for etcd in etcds])
 
 
-def disk(arguments: argparse.Namespace) -> None:
-    each = max(1, arguments.clients // 10)
-    for delay in (5, 20):
-        with Keyspaces(arguments, 3, 10, [f"sync_delay={delay}ms"]) as cluster:
-            cluster.create(10)
-            one = cluster.load("put", 0, 10 * each)["throughput_rps"]
-            loads = [cluster.begin_load("put", number, each) for number in range(10)]
-            ten = sum(generator.report(cluster, load)["throughput_rps"] for load in loads)
-            print(f"disk       {delay} ms: {ten:,.0f} puts a second in ten keyspaces, {one:,.0f} in one: {ten / one:.2f} times", flush=True)
-
-
 def death(arguments: argparse.Namespace) -> None:
     took = []
     for count in (1, arguments.count):
@@ -209,9 +178,7 @@ def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--synod", default="target/release/synod", help="the binary; also the generator")
     parser.add_argument("--only", default=",".join(PARTS), help="parts, separated by commas")
-    parser.add_argument("--count", type=int, default=100, help="keyspaces for `idle` and `death`")
-    parser.add_argument("--members", type=int, default=5, help="nodes for `idle`")
-    parser.add_argument("--clients", type=int, default=64, help="clients for `disk`")
+    parser.add_argument("--count", type=int, default=100, help="keyspaces for `death`")
     parser.add_argument("--quiet", nargs="+", choices=list(QUIET), default=list(QUIET), help="quiet workloads for `neighbour`")
     parser.add_argument("--rounds", type=int, default=3, help="rounds for `neighbour`")
     parser.add_argument("--duration", type=int, default=8, help="seconds of each measurement")
@@ -228,7 +195,7 @@ def parse() -> argparse.Namespace:
 
 def main() -> int:
     arguments = parse()
-    measures = {"idle": idle, "neighbour": neighbour, "small": small, "disk": disk, "death": death}
+    measures = {"neighbour": neighbour, "small": small, "death": death}
     for part in arguments.parts:
         measures[part](arguments)
     return 0

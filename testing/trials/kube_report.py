@@ -8,7 +8,7 @@ from kube_run import Measurement
 from kube_scale import FEW_PODS, MANY_PODS
 from kube_stores import ETCD, SYNOD
 from kube_updates import BLIND_PUT, UNWATCHED_UPDATE, WATCHED_UPDATE
-from rig.rows import number
+from rig.formatting import number
 
 SINGLE_THREADS = ("applier", "watches", "journal")
 

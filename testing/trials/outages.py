@@ -15,7 +15,7 @@ from network import Line
 from regions import IRELAND, TOKYO, VIRGINIA, WARM_UP_SECONDS, Far
 from rig.cluster import Failed
 from rig.gateway import UNANSWERED, call, decode, encode
-from rig.rows import number
+from rig.formatting import number
 from rig.writer import Writer
 
 BEFORE_SECONDS = 10

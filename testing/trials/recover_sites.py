@@ -1,14 +1,11 @@
-"""The cluster of the recovery trials: nodes from `synod init --tls`, in sites that can be killed or cut off."""
+"""The cluster of the recovery trials: nodes from `synod init --tls`, in two sites that can be cut apart."""
 
 import argparse
-import json
 import urllib.error
 import urllib.request
-from collections.abc import Iterable
-from typing import Any
+from pathlib import Path
 
 from network import run
-from restore_nodes import TIMEOUT_SECONDS, URL
 from rig.cluster import free_port, require
 from rig.gateway import UNANSWERED, trust
 from rig.initialized import Initialized
@@ -17,31 +14,35 @@ from rig.initialized import Initialized
 BASE_PORT = 12_000
 # Clients with this source address still reach a site that is cut off, as the applications inside it do.
 LOCAL_CLIENT = "127.0.0.2"
+# The nodes of dc1 and of dc2.
+LOST, SURVIVORS = [0, 1], [2, 3]
+# These exist beside `default`.
+KEYSPACES = ["auth", "compacted"]
 
 
 class Sites(Initialized):
-    """One node for each of `regions`, with a client port for each of `keyspaces`."""
+    """Nodes with a client port for each keyspace."""
 
     name = "trial"
-    command_timeout_seconds = TIMEOUT_SECONDS
+    command_timeout_seconds = 900
 
-    def __init__(self, arguments: argparse.Namespace, regions: list[str], keyspaces: Iterable[str], bucket_endpoint: str) -> None:
-        super().__init__(arguments, tls=True, members=len(regions))
-        self.regions, self.bucket_endpoint = regions, bucket_endpoint
+    def __init__(self, arguments: argparse.Namespace) -> None:
+        super().__init__(arguments, tls=True, members=len(LOST + SURVIVORS))
+        self.regions = ["dc1" if node in LOST else "dc2" for node in range(self.members)]
         self.clients, self.pages, self.peers = ([BASE_PORT + 10 * node + offset for node in range(self.members)] for offset in range(3))
-        self.ports = {name: [free_port() for _ in regions] for name in keyspaces} | {"default": self.clients}
+        self.ports = {name: [free_port() for _ in self.regions] for name in KEYSPACES} | {"default": self.clients}
 
     def start(self) -> None:
         self.initialize((f"zone{node}" for node in range(self.members)), "--home=dc1", f"--base-port={BASE_PORT}")
         self.trust = trust(self.ca_file)
         for node in range(self.members):
             ports = ",".join(f"{name}=127.0.0.1:{ports[node]}" for name, ports in self.ports.items() if name != "default")
-            settings = [f"listen.keyspaces={ports}", f"backup.url={URL}", f"backup.endpoint={self.bucket_endpoint}"]
+            command = self.start_command(node, f"listen.keyspaces={ports}")
             # A node also dials from other ports, so `cut` recognises its packets by this group ID.
-            self.spawn(["setpriv", f"--regid={self.peers[node]}", "--keep-groups", *self.start_command(node, *settings)])
+            self.spawn(["setpriv", f"--regid={self.peers[node]}", "--keep-groups", *command])
 
-    def nodes_in(self, site: str) -> list[int]:
-        return [node for node, region in enumerate(self.regions) if region == site]
+    def fenced_dir(self, node: int) -> Path:
+        return self.data_dir(node) / "fenced"
 
     def get(self, node: int, path: str) -> bytes:
         with urllib.request.urlopen(f"https://127.0.0.1:{self.pages[node]}{path}", timeout=20, context=self.trust) as response:
@@ -60,11 +61,8 @@ class Sites(Initialized):
     def is_well(self, index: int) -> bool:
         return self.status_code(index, "/health") == 200
 
-    def keyspace_status(self, node: int, name: str = "default") -> Any:
-        return json.loads(self.get(node, "/v1/status" if name == "default" else f"/keyspaces/{name}/v1/status"))
-
     def cut(self, *nodes: int) -> None:
-        """Separates these nodes from the others, from commands, and from all but local clients. They still reach the bucket."""
+        """Separates these nodes from the others, from commands, and from all but local clients."""
         inside = {self.peers[node] for node in nodes}
         outside = set(self.peers) - inside
         served = {ports[node] for node in nodes for ports in (self.clients, self.pages)}

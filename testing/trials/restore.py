@@ -7,8 +7,8 @@ faults  Clients write while leaders are killed and the S3 server is stopped for 
 large   A base of 1 GB and a million logged puts are restored to a file. That may take a third of the time of writing them, and 1 GiB
         of memory. The restore into a running cluster is timed, too.
 rollback
-        A rollback is killed at each of its requests, alone and with all nodes: the old or the new state must be left, and repeating
-        the command must finish it. Further rollbacks run under writes with a node down, and under a real kube-apiserver.
+        A rollback is killed with all nodes at each of its requests: the old or the new state must be left, and
+        repeating the command must finish it. Another rollback runs under a real kube-apiserver.
 
 Example:
   ./dev trial restore faults

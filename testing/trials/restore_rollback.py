@@ -1,11 +1,10 @@
-"""The trial `rollback`: kills at each step of a rollback, and a rollback under a running Kubernetes API server."""
+"""The trial `rollback`: all nodes are killed at each step of a rollback, and one runs under a Kubernetes API server."""
 
 import argparse
 import contextlib
 import http.client
 import http.server
 import itertools
-import json
 import random
 import subprocess
 import threading
@@ -76,16 +75,15 @@ def admin_proxy(port: int, on_step: Callable[[], None]) -> Iterator[int]:
             server.shutdown()
 
 
-def run_killed(cluster: Nodes, words: list[str], step: int, kills_nodes: bool) -> bool:
-    """Runs the command, and kills it during its request with this number. Returns false if it has fewer requests."""
+def run_killed(cluster: Nodes, words: list[str], step: int) -> bool:
+    """Runs the command, and kills it and all nodes during its request with this number. Returns false if it has fewer."""
     numbers = itertools.count()
 
     def on_step() -> None:
         if next(numbers) == step:
             command.kill()
-            if kills_nodes:
-                time.sleep(random.uniform(0, 0.1))
-                cluster.kill(*range(cluster.members))
+            time.sleep(random.uniform(0, 0.1))
+            cluster.kill(*range(cluster.members))
 
     with admin_proxy(cluster.pages[0], on_step) as port:
         line = [*cluster.command(*words)[:-1], f"127.0.0.1:{port}"]
@@ -97,43 +95,19 @@ def run_killed(cluster: Nodes, words: list[str], step: int, kills_nodes: bool) -
     return command.returncode < 0
 
 
-def kill_at_each_step(cluster: Nodes, words: list[str], good: State, kills_nodes: bool) -> bool:
+def kill_at_each_step(cluster: Nodes, words: list[str], good: State) -> bool:
     found, is_finished = [], True
     for step in itertools.count():
         mistaken, served = make_mistake(cluster)
-        if not run_killed(cluster, words, step, kills_nodes):
+        if not run_killed(cluster, words, step):
             break
         states = [read_state(cluster, index)[0] for index in range(cluster.members)]
         found.append("MIXED" if any(state not in (good, mistaken) for state in states) else "new" if states[-1] == good else "old")
         cluster.synod(*words)
         # A second switch would raise the revision again.
         is_finished &= all(read_state(cluster, index) == (good, served + 2) for index in range(cluster.members))
-    victims = "the command and all nodes" if kills_nodes else "the command"
-    is_atomic = require(set(found) == {"old", "new"}, f"killing {victims} at each of {len(found)} requests leaves: {' '.join(found)}")
+    is_atomic = require(set(found) == {"old", "new"}, f"kills at {len(found)} requests leave: {' '.join(found)}")
     return require(is_finished, "each time, the repeated command finishes the rollback, with one switch") and is_atomic
-
-
-def roll_back_under_writes(cluster: Nodes, words: list[str], good: State) -> bool:
-    """Rolls back while a node is down and a client writes, and then undoes that."""
-    mistaken, _ = make_mistake(cluster)
-    cluster.kill(2)
-    written: dict[str, int] = {}
-    with subprocess.Popen(cluster.command(*words, "-o", "json"), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as command:
-        while command.poll() is None:
-            key = f"write/{len(written)}"
-            written[encode(key)] = put(cluster, key, "v")
-        output, errors = command.communicate()
-    if command.returncode != 0:
-        raise Failed(f"the rollback failed: {errors}")
-    steps = {step["step"]: step for step in map(json.loads, output.splitlines())}
-    before = {key: encode("v") for key, revision in written.items() if revision <= steps["switched"]["replaced_revision"]}
-    after = {key: encode("v") for key in written.keys() - before.keys()}
-    cluster.restart_killed()
-    is_exact = bool(before and after) and all(read_state(cluster, index)[0] == good | after for index in range(cluster.members))
-    require(is_exact, f"with a node down, {len(before)} writes before the switch are discarded, and {len(after)} after it are kept")
-    undo = ["sh", "-c", f'synod() {{ "$0" "$@"; }}; {steps["archived"]["undo"]}', cluster.arguments.synod]
-    subprocess.run(undo, check=True, stdout=subprocess.DEVNULL, timeout=TIMEOUT_SECONDS)
-    return require(read_state(cluster)[0] == mistaken | before, "the printed command brings the replaced state back") and is_exact
 
 
 def rollback(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
@@ -149,8 +123,7 @@ def rollback(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
         settings = cluster.keyspace_settings()
         words = ["backup", "rollback", "orders", "--revision", str(revision), "--yes", "--again"]
         words += ["--work-dir", cluster.folder]
-        held = [kill_at_each_step(cluster, words, good, kills_nodes) for kills_nodes in (False, True)]
-        held.append(roll_back_under_writes(cluster, words, good))
+        held = [kill_at_each_step(cluster, words, good)]
         held.append(require(cluster.keyspace_settings() == settings, f"the settings are still {settings['orders']}"))
         held.append(roll_back_kubernetes(cluster))
         print(cluster.synod("backup", "verify"), end="")

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from outages import Outage
-from rig.rows import median_and_range, number
+from rig.formatting import median_and_range, number
 
 
 @dataclass(frozen=True)
