@@ -24,7 +24,7 @@ import subprocess
 import tempfile
 import time
 
-from restore_nodes import DOMAIN, TIMEOUT_SECONDS, Nodes, require
+from restore_nodes import DOMAIN, TIMEOUT_SECONDS, Nodes, require, wait_until
 from restore_rollback import rollback
 from restore_writers import Sample, Writers
 from rig.cluster import Failed, run_script
@@ -74,7 +74,8 @@ def restored_hash(checker: Nodes, cluster_id: str, sample: Sample) -> int:
     # The live store may have been compacted between that revision and the sample.
     if restored["compacted"] < sample.compacted:
         call(url, "kv/compaction", {"revision": sample.compacted}, host, 60)
-    answer = call(url, "maintenance/hashkv", {}, host, 60)
+    # Restored leases expire within seconds, which adds revisions.
+    answer = call(url, "maintenance/hashkv", {"revision": sample.revision}, host, 60)
     checker.synod("keyspace", "delete", name)
     checker.synod("keyspace", "purge", name)
     return int(answer["hash"])
@@ -88,6 +89,8 @@ def faults(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
         old.synod("keyspace", "limit", "orders", "--writes", "500")
         call(old.url(1), "kv/put", {"key": encode("order"), "value": encode("paid")}, f"orders.{DOMAIN}", 60)
         old.await_archived()
+        # A follower lists the limit only when it has applied it.
+        wait_until("the limit is listed", lambda: 500 in old.keyspace_settings()["orders"])
         settings, writers = old.keyspace_settings(), Writers(old, arguments.seed)
         killed_at = write_under_faults(old, writers)
     # The disks of the old cluster are deleted now.
