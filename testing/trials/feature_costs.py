@@ -29,7 +29,6 @@ from rig.cluster import Failed, run_script
 from rig.formatting import number
 
 WORST_CELLS = 12
-CPU_SECONDS = 0.15
 
 
 @dataclass(frozen=True)
@@ -161,7 +160,7 @@ def parse_arguments() -> argparse.Namespace:
     sizes = parser.add_mutually_exclusive_group()
     sizes.add_argument("--scale", type=positive(float), action="append", help="multiplies each n; may be repeated")
     sizes.add_argument("--size", type=positive(int), action="append", help="replaces each n; may be repeated")
-    add("--cpu-seconds", type=positive(float), default=CPU_SECONDS, help="of a repeated cell [default: %(default)s]")
+    add("--cpu-seconds", type=positive(float), default=0.15, help="of a cell that can be repeated [default: 0.15]")
     add("--timeout", type=positive(float), default=300, help="seconds for a scenario on one store [default: 300]")
     add_cluster_options(parser, any_system=False)
     return parser.parse_args()

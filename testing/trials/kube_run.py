@@ -20,7 +20,7 @@ IDLE_CPU_SECONDS, IDLE_INTERVAL_SECONDS = 0.01, 0.3
 QUIET_CPU_SECONDS, QUIET_INTERVALS = 0.03, 10
 PROBE_INTERVAL_SECONDS = 0.05
 # Timers and background work alone can change a member's CPU time in a phase by this much.
-RESOLUTION_CPU_SECONDS = 0.02
+RESOLUTION_CPU_SECONDS = IDLE_CPU_SECONDS
 
 
 @dataclass

@@ -35,6 +35,8 @@ from rig.cluster import Failed, run_script
 from rig.repository import ROOT
 
 LATENCY_RESOLUTION_MS = 1
+# For a feature that can be repeated. A change by a quarter must exceed the resolution of three members.
+CELL_CPU_SECONDS = 0.4
 
 
 def measure_load(name: str, store: str, arguments: argparse.Namespace) -> Samples:
@@ -117,7 +119,7 @@ def parse() -> argparse.Namespace:
     if "kube/apiserver" in arguments.parts and not shutil.which("kube-apiserver"):
         parser.error("kube-apiserver is not in the path: install it, or select other parts with --only")
     arguments.duration = max(1, round(figures.DURATION_SECONDS * arguments.scale))
-    arguments.cpu_seconds = feature_costs.CPU_SECONDS * arguments.scale
+    arguments.cpu_seconds = CELL_CPU_SECONDS * arguments.scale
     arguments.perf = None
     return arguments
 
