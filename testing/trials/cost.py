@@ -1,29 +1,30 @@
 #!/usr/bin/env python3
 """Counts the instructions, allocations, copied bytes and system calls of a request, and prints tables in Markdown.
 
-Each run starts a cluster of one member under callgrind, on one CPU, and sends it fixed work. To keep time and load
-out of the counts:
-  - Requests are sent in rounds of a fixed size, and a round begins when all threads of the node sleep.
+Each run starts a cluster under callgrind, on one CPU, and sends fixed work to its leader. The cluster has one member,
+or three for the workloads that end in -3, whose counts are sums. To keep time and load out of the counts:
+  - Requests are sent in rounds of a fixed size, and a round begins when all threads of the nodes sleep.
   - Background threads are not counted, and what the others do while idle is subtracted.
   - Each system call counts as in the lower quartile of the rounds, so one that only some rounds make is left out.
   - Each workload begins after the periodic flush and a defragmentation, and must end before the next flush.
 
-So the counts leave out replication, flushes, compactions and the kernel. Instructions exclude those of memcpy and
-memmove, and those in mimalloc. Allocations include reallocations, and those of RocksDB. Waits and wake-ups are the
+So the counts leave out flushes, compactions and the kernel. Instructions exclude those of memcpy and memmove,
+and those in mimalloc. Allocations include reallocations, and those of RocksDB. Waits and wake-ups are the
 calls of futex, epoll_wait and sched_yield, and writes to an eventfd; system calls are all others. The instructions in
-mimalloc and the waits vary between runs.
+mimalloc and the waits vary between runs. With three members, so do the packets that QUIC's timers send.
 
 Examples:
   ./dev trial cost --repeat 3
   ./dev trial cost --baseline ~/earlier/synod --only put,put-64 --functions 20
   ./dev trial cost --only update --keep        keeps the profiles, for callgrind_annotate or KCachegrind
 
-Exit codes: 0 measured; 1 the node or a request failed; 2 wrong arguments.
+Exit codes: 0 measured; 1 a node or a request failed; 2 wrong arguments.
 """
 
 import argparse
 import asyncio
 import copy
+import itertools
 import platform
 import shutil
 import statistics
@@ -34,7 +35,7 @@ from pathlib import Path
 
 import callgrind
 from callgrind import INSTRUCTIONS, METRICS, Counts
-from cost_node import CountedNode
+from cost_cluster import CountedCluster
 from cost_workloads import WORKLOADS, Cost, measure
 from options import add_cluster_options, among, executable
 from rig.cluster import Failed, run_script
@@ -52,10 +53,14 @@ def run_once(arguments: argparse.Namespace, binary: str) -> Run:
         callgrind.prepare(binary, prepared)
         own = copy.copy(arguments)
         own.synod = str(prepared)
-        with CountedNode(own) as node:
-            if arguments.keep:
-                print(f"  profiles: {node.folder}", file=sys.stderr)
-            return asyncio.run(measure(node, [name for name in WORKLOADS if name in arguments.only]))
+        run: Run = {}
+        selected = (name for name in WORKLOADS if name in arguments.only)
+        for members, names in itertools.groupby(selected, lambda name: WORKLOADS[name].members):
+            with CountedCluster(own, members) as cluster:
+                if arguments.keep:
+                    print(f"  profiles: {cluster.folder}", file=sys.stderr)
+                run |= asyncio.run(measure(cluster, list(names)))
+        return run
 
 
 def mean(runs: list[Run], name: str) -> Counts:

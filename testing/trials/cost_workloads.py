@@ -4,11 +4,12 @@ import asyncio
 import contextlib
 import itertools
 import subprocess
+from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from callgrind import COPIED_BYTES, Counts
-from cost_node import CountedNode
+from cost_cluster import CountedCluster
 from kube_client import Client, Watch, put_op
 from kube_objects import LEASES, POD_BYTES, PODS, RANDOM, key, put_pod, value
 from rig.cluster import Failed
@@ -25,24 +26,26 @@ Cost = dict[str, Counts]
 
 
 @contextlib.asynccontextmanager
-async def connect(node: CountedNode) -> AsyncIterator[Client]:
-    _, client = await asyncio.get_running_loop().create_connection(Client, node.hosts[0], node.clients[0])
+async def connect(cluster: CountedCluster) -> AsyncIterator[Client]:
+    leader = cluster.conditions().leader
+    address = cluster.hosts[leader], cluster.clients[leader]
+    _, client = await asyncio.get_running_loop().create_connection(Client, *address)
     with contextlib.closing(client.transport):
         yield client
 
 
 @contextlib.asynccontextmanager
-async def puts(node: CountedNode, client: Client) -> AsyncIterator[Request]:
+async def puts(cluster: CountedCluster, client: Client) -> AsyncIterator[Request]:
     yield lambda number: client.put(key(LEASES, number % SMALL_KEYS), value(SMALL_BYTES))
 
 
 @contextlib.asynccontextmanager
-async def puts_with_top(node: CountedNode, client: Client) -> AsyncIterator[Request]:
-    endpoint = f"{node.hosts[0]}:{node.pages[0]}"
-    command = [node.arguments.synod, "top", "--duration=1h", "--timeout=1m", f"--endpoints={endpoint}"]
+async def puts_with_top(cluster: CountedCluster, client: Client) -> AsyncIterator[Request]:
+    endpoint = f"{cluster.hosts[0]}:{cluster.pages[0]}"
+    command = [cluster.arguments.synod, "top", "--duration=1h", "--timeout=1m", f"--endpoints={endpoint}"]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as top:
         try:
-            async with puts(node, client) as request:
+            async with puts(cluster, client) as request:
                 yield request
             if top.poll() is not None:
                 raise Failed(f"synod top ended before the measurement did, with code {top.returncode}")
@@ -51,7 +54,7 @@ async def puts_with_top(node: CountedNode, client: Client) -> AsyncIterator[Requ
 
 
 @contextlib.asynccontextmanager
-async def updates(node: CountedNode, client: Client) -> AsyncIterator[Request]:
+async def updates(cluster: CountedCluster, client: Client) -> AsyncIterator[Request]:
     revisions = [await client.put(key(PODS, number), value(POD_BYTES)) for number in range(UPDATED_PODS)]
 
     async def update(number: int) -> None:
@@ -60,30 +63,31 @@ async def updates(node: CountedNode, client: Client) -> AsyncIterator[Request]:
         revisions[index] = await client.compare_and_swap(pod, revisions[index], put_op(pod, value(POD_BYTES)))
         await watch.wait_for_events(events + 1)
 
-    async with connect(node) as watcher:
+    async with connect(cluster) as watcher:
         watch = Watch(watcher, PODS, revisions[-1] + 1)
         await watch.request_progress(revisions[-1])
         yield update
 
 
 @contextlib.asynccontextmanager
-async def reads(node: CountedNode, client: Client) -> AsyncIterator[Request]:
+async def reads(cluster: CountedCluster, client: Client) -> AsyncIterator[Request]:
     yield lambda number: client.get(key(LEASES, number % SMALL_KEYS))
 
 
 @contextlib.asynccontextmanager
-async def lists(node: CountedNode, client: Client) -> AsyncIterator[Request]:
+async def lists(cluster: CountedCluster, client: Client) -> AsyncIterator[Request]:
     yield lambda number: client.list(PODS, POD_COUNT)
 
 
 @dataclass(frozen=True)
 class Workload:
     description: str
-    open: Callable[[CountedNode, Client], contextlib.AbstractAsyncContextManager[Request]]
+    open: Callable[[CountedCluster, Client], contextlib.AbstractAsyncContextManager[Request]]
     rounds: int
     # The requests of a round arrive in one TCP write, so the node batches them in the same way in every run.
     round_size: int = 1
     warm_up_rounds: int = 4
+    members: int = 1
 
 
 # Reads come first, so that they find one version of each key. 44 rounds of puts fill the write buffer once.
@@ -96,6 +100,10 @@ WORKLOADS = {
     "put-64-top": Workload("the same, while `synod top` runs", puts_with_top, 44, 64),
     "update": Workload("Kubernetes update of a Pod of 3 kB, with a watcher", updates, 200),
 }
+WORKLOADS |= {
+    f"{name}-3": replace(WORKLOADS[name], description=f"{name} at the leader of three members", members=3)
+    for name in ("read", "put", "put-64", "update")
+}
 
 
 async def fill(client: Client) -> None:
@@ -106,41 +114,47 @@ async def fill(client: Client) -> None:
         await client.transact(put_op(key(LEASES, number), value(SMALL_BYTES)) for number in range(first, first + 64))
 
 
-async def measure_workload(node: CountedNode, name: str) -> Cost:
+async def measure_workload(cluster: CountedCluster, name: str) -> Cost:
     workload, numbers = WORKLOADS[name], itertools.count()
-    flushed = node.reset_state()
+    cluster.reset_state()
+    conditions = cluster.conditions()
     # No connection may be open during that wait, because nothing would answer the node's pings.
-    async with connect(node) as client, workload.open(node, client) as request:
+    async with connect(cluster) as client, workload.open(cluster, client) as request:
 
         async def send_round() -> None:
             await asyncio.gather(*map(request, itertools.islice(numbers, workload.round_size)))
-            node.wait_until_idle()
+            cluster.wait_until_idle()
 
         await asyncio.sleep(SETTLE_SECONDS)
-        with node.window(f"{name}-idle") as idle:
+        with cluster.windows(f"{name}-idle") as idle_windows:
             await asyncio.sleep(IDLE_SECONDS)
         for _ in range(workload.warm_up_rounds):
             await send_round()
-        with node.window(name) as busy:
+        with cluster.windows(name) as busy_windows:
             for _ in range(workload.rounds):
                 await send_round()
-                busy.end_round()
-        if node.slots()[1] != flushed:
-            raise Failed(f"{name}: a flush has changed the cost of the requests; the machine is too slow or too busy")
+                for busy in busy_windows:
+                    busy.end_round()
+        if cluster.conditions() != conditions:
+            raise Failed(f"{name}: a flush or an election has changed the counts; the machine is too slow or too busy")
+
     requests = workload.rounds * workload.round_size
-    cost = {thread: Counts() for thread in busy.threads}
-    for thread, counts in cost.items():
-        counts.add(busy.threads[thread], 1 / requests)
-        counts.add(idle.threads[thread], -busy.seconds / idle.seconds / requests)
+    cost: Cost = defaultdict(Counts)
+    for member, (busy, idle) in enumerate(zip(busy_windows, idle_windows, strict=True)):
+        role = "" if cluster.members == 1 else "leader: " if member == conditions.leader else "followers: "
+        for thread, counts in busy.threads.items():
+            cost[role + thread].add(counts, 1 / requests)
+            cost[role + thread].add(idle.threads[thread], -busy.seconds / idle.seconds / requests)
     if not any(counts.total(COPIED_BYTES) for counts in cost.values()):
         raise Failed("no copies were counted: this needs glibc on x86-64, and its symbols (libc6-dbg)")
     return cost
 
 
-async def measure(node: CountedNode, names: list[str]) -> dict[str, Cost]:
-    async with connect(node) as client:
+async def measure(cluster: CountedCluster, names: list[str]) -> dict[str, Cost]:
+    async with connect(cluster) as client:
         await fill(client)
     # Waiting for the flush takes less CPU time without the instrumentation.
-    node.reset_state()
-    node.send("instrumentation on")
-    return {name: await measure_workload(node, name) for name in names}
+    cluster.reset_state()
+    for node in cluster.nodes:
+        node.send("instrumentation on")
+    return {name: await measure_workload(cluster, name) for name in names}

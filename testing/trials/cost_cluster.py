@@ -1,4 +1,4 @@
-"""A node of Synod under callgrind, in which as little as possible depends on time."""
+"""Nodes of Synod under callgrind, in which as little as possible depends on time."""
 
 import argparse
 import contextlib
@@ -9,17 +9,18 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TextIO
+from typing import Any, TextIO
 
 import callgrind
 from callgrind import SYSTEM_CALLS, WAITS, Counts
-from rig.cluster import Failed, Synod, fetch
+from rig.cluster import Synod, fetch
+from rig.polling import Poller
 
 PATIENCE_SECONDS = 300
 POLL_SECONDS = 0.001
 SETTINGS = (
     # Few timers, and no timeouts or warnings because valgrind is slow.
-    "timing.heartbeat_interval=1s", "timing.election_timeout=3s", "timing.request_timeout=1m",
+    "timing.heartbeat_interval=1s", "timing.election_timeout=10s", "timing.request_timeout=1m",
     "timing.slow_node_threshold=0", "log.slow_request=0", "scrub.bytes_per_second=0",
     # The default depends on the machine.
     "limits.memory_budget=1GiB",
@@ -36,6 +37,15 @@ PERIODIC_FUNCTIONS = (
 )
 # The node reads this file after a read that took 2 ms, which under valgrind happens by chance.
 SLOW_READ_CHECK = "/proc/thread-self/io"
+
+
+@dataclass(frozen=True)
+class Conditions:
+    """What must not change during a workload."""
+
+    leader: int
+    # The ballot and the last flushed slot of each member.
+    members: list[tuple[str, int]]
 
 
 @dataclass
@@ -62,33 +72,15 @@ class Window:
             self.threads[thread].count(metric, call, sorted(by_round)[len(by_round) // 4] * len(by_round))
 
 
-class CountedNode(Synod):
-    """A cluster of one member. Between members, the timers of QUIC would decide how many packets there are."""
+@dataclass(frozen=True)
+class CountedNode:
+    """A process under callgrind, and the directory of its log and profiles."""
 
-    overrides = SETTINGS
-
-    def __init__(self, arguments: argparse.Namespace) -> None:
-        super().__init__(arguments, members=1)
-
-    @property
-    def pid(self) -> int:
-        return self.processes[0].pid
-
-    def begin(self, command: list[str], index: int) -> subprocess.Popen[bytes]:
-        # On one CPU, a node has the same threads on every machine. With SCHED_BATCH, a thread is not preempted by
-        # one that it wakes, so threads take turns in nearly the same order in every run.
-        scheduling = ["taskset", "--cpu-list", str(max(os.sched_getaffinity(0))), "chrt", "--batch", "0"]
-        return super().begin([*scheduling, *callgrind.wrap(command, self.folder, PERIODIC_FUNCTIONS)], index)
-
-    def start(self) -> None:
-        super().start()
-        # On a busy machine, valgrind needs longer than `Cluster` waits.
-        deadline = time.monotonic() + PATIENCE_SECONDS
-        while not self.ready() and self.processes[0].poll() is None and time.monotonic() < deadline:
-            time.sleep(0.5)
+    pid: int
+    folder: Path
 
     def send(self, command: str) -> None:
-        callgrind.send(self.pid, self.folder, command)
+        callgrind.send(self.pid, str(self.folder), command)
 
     def is_busy(self) -> bool:
         """Whether a thread runs, or waits for a CPU or the disk."""
@@ -99,38 +91,10 @@ class CountedNode(Synod):
                         return True
         return False
 
-    def wait_until_idle(self) -> None:
-        deadline = time.monotonic() + PATIENCE_SECONDS
-        # One scan can miss work that moves to a thread which it has already seen.
-        while self.is_busy() or self.is_busy():
-            if time.monotonic() > deadline:
-                raise Failed(f"the node was not idle within {PATIENCE_SECONDS} s\n{self.logs()}")
-            time.sleep(POLL_SECONDS)
-
-    def slots(self) -> tuple[int, int]:
-        """Returns the last slot that is applied, and the last that is flushed."""
-        status = fetch(f"http://{self.hosts[0]}:{self.pages[0]}/v1/status", timeout=PATIENCE_SECONDS)
-        return status["applied"], status["flushed"]
-
-    def reset_state(self) -> int:
-        """Leaves all rows in one sorted run on disk, and returns the flushed slot.
-
-        Only a timer flushes so little data: 30 seconds after the first write. So the next flush is that far away.
-        """
-        deadline = time.monotonic() + PATIENCE_SECONDS
-        applied, flushed = self.slots()
-        while flushed < applied:
-            if time.monotonic() > deadline:
-                raise Failed(f"the node did not flush its state within {PATIENCE_SECONDS} s\n{self.logs()}")
-            time.sleep(1)
-            applied, flushed = self.slots()
-        fetch(f"{self.url(0)}/v3/maintenance/defragment", b"{}", PATIENCE_SECONDS)
-        return flushed
-
     @contextlib.contextmanager
     def window(self, name: str) -> Iterator[Window]:
         """Counts what the node does in the block. The result is complete after it."""
-        folder = Path(self.folder)
+        folder = self.folder
         with open(folder / callgrind.LOG, errors="replace") as log:
             self.send("zero")
             log.seek(0, os.SEEK_END)
@@ -138,7 +102,7 @@ class CountedNode(Synod):
             yield window
             window.seconds = time.monotonic() - begun
         self.send("dump")
-        names = callgrind.thread_names(self.pid, self.folder)
+        names = callgrind.thread_names(self.pid, str(folder))
         counted = {number: thread for number, thread in names.items() if not thread.startswith(BACKGROUND_THREADS)}
         window.count_system_calls(counted)
         for path in list(folder.glob("callgrind.*-*")):
@@ -146,3 +110,60 @@ class CountedNode(Synod):
                 with open(path, errors="replace") as profile:
                     window.threads[counted[number]].add(callgrind.parse_profile(profile))
             path.replace(folder / f"{name}.{names.get(number, 'ended')}.{number}.callgrind")
+
+
+class CountedCluster(Synod):
+    overrides = SETTINGS
+
+    def __init__(self, arguments: argparse.Namespace, members: int) -> None:
+        super().__init__(arguments, members=members)
+        self.nodes: list[CountedNode] = []
+
+    def begin(self, command: list[str], index: int) -> subprocess.Popen[bytes]:
+        folder = Path(self.folder, f"profiles-{index + 1}")
+        folder.mkdir()
+        # On one CPU, a node has the same threads on every machine. With SCHED_BATCH, a thread is not preempted by
+        # one that it wakes, so threads take turns in nearly the same order in every run.
+        scheduling = ["taskset", "--cpu-list", str(max(os.sched_getaffinity(0))), "chrt", "--batch", "0"]
+        process = super().begin([*scheduling, *callgrind.wrap(command, str(folder), PERIODIC_FUNCTIONS)], index)
+        self.nodes.append(CountedNode(process.pid, folder))
+        return process
+
+    def start(self) -> None:
+        super().start()
+        # On a busy machine, valgrind needs longer than `Cluster` waits.
+        self.wait_until("all members are healthy", self.ready, PATIENCE_SECONDS)
+
+    def wait_until_idle(self) -> None:
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        # One scan can miss work that moves to a thread which it has already seen.
+        while any(node.is_busy() for node in 2 * self.nodes):
+            if time.monotonic() > deadline:
+                raise self.failure(f"the nodes were not idle within {PATIENCE_SECONDS} s")
+            time.sleep(POLL_SECONDS)
+
+    def statuses(self) -> list[Any]:
+        urls = (f"http://{host}:{port}/v1/status" for host, port in zip(self.hosts, self.pages, strict=True))
+        return [fetch(url, timeout=PATIENCE_SECONDS) for url in urls]
+
+    def conditions(self) -> Conditions:
+        statuses = self.statuses()
+        return Conditions(statuses[0]["leader"] - 1, [(status["ballot"], status["flushed"]) for status in statuses])
+
+    def reset_state(self) -> None:
+        """Leaves all rows in one sorted run on disk.
+
+        Only a timer flushes so little data: 30 seconds after the first write. So the next flush is that far away.
+        """
+
+        def is_flushed() -> bool:
+            return all(status["leader"] and status["flushed"] >= status["applied"] for status in self.statuses())
+
+        Poller(PATIENCE_SECONDS, interval_seconds=1, failure=self.failure)("the nodes flush their state", is_flushed)
+        for index in range(self.members):
+            fetch(f"{self.url(index)}/v3/maintenance/defragment", b"{}", PATIENCE_SECONDS)
+
+    @contextlib.contextmanager
+    def windows(self, name: str) -> Iterator[list[Window]]:
+        with contextlib.ExitStack() as stack:
+            yield [stack.enter_context(node.window(name)) for node in self.nodes]
