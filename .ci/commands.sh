@@ -268,6 +268,15 @@ deploy_python() {
     "$DEPLOY_TOOLS/python" -B "$@"
 }
 
+# The arguments are groups of deploy/test/handbook (all).
+handbook() {
+    build
+    setup_tests
+    setup_seaweedfs
+    setup_commands jq
+    deploy_python deploy/test/handbook.py --synod "$SYNOD" "$@"
+}
+
 # Cargo for the Kubernetes operator: a workspace of its own, not optimised. The arguments are a command and its options.
 operator() {
     CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-target}/operator" cargo "$1" --locked --manifest-path deploy/operator/Cargo.toml "${@:2}"
@@ -323,11 +332,11 @@ trial() {
         crowd | feature_costs | migrate) setup_tests ;;
         failover) setup_commands ip:iproute2 strace ;;
         far_catch_up | far_reads | link_failures | round_trips | slow_writes | succession) setup_commands ip:iproute2 ;;
-        figures | kube) setup_kubernetes ;;
+        figures | kube | regressions) setup_kubernetes ;;
         kube_availability | wan) setup_commands ip:iproute2; setup_kubernetes ;;
         kube_top) setup_tests; setup_kubernetes ;;
         kube_tracing) setup_kubernetes; setup_otlp; run=("$OTLP_PYTHON" "$script") ;;
-        recover) setup_commands ip:iproute2 nft:nftables; setup_seaweedfs; setup_kubernetes ;;
+        recover) setup_commands ip:iproute2 nft:nftables; setup_kubernetes ;;
         restore) setup_seaweedfs; setup_kubernetes ;;
     esac
     [[ $* != *--perf* ]] || setup_commands perf:linux-perf
@@ -355,7 +364,7 @@ figures() {
         deploy/package/compile
         set -- --synod "${CARGO_TARGET_DIR:-target}/pgo/synod" "$@"
     fi
-    trial figures --dir "${TMPDIR:-/tmp}" "$@"
+    trial figures "$@"
 }
 
 # The arguments are checks of cargo-deny.

@@ -54,7 +54,8 @@ def named_scripts(caller: Path, text: str, scripts: set[str]) -> set[str]:
         for tail in ("/".join(parts[start:]) for start in range(len(parts))):
             for directory in [*caller.parents, *SEARCH_PATH]:
                 path = os.path.normpath(directory / tail)
-                is_pattern = "*." in tail and tail.count(".") > 1
+                # A pattern such as `*.py` would match too much.
+                is_pattern = "*." in tail and (tail.count(".") > 1 or tail[0] != "*")
                 found |= {name for name in scripts if fnmatchcase(name, path)} if is_pattern else {path} & scripts
     return found
 

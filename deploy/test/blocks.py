@@ -13,7 +13,7 @@ from functools import cache
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-GROUPS = {path.stem: path for path in sorted((ROOT / "deploy/test/handbook").glob("*.sh"))}
+GROUPS = {path.stem: path for path in sorted(ROOT.glob("deploy/test/handbook/*.sh"))}
 FENCED = re.compile(
     r"^(?: *<!-- not run: (?P<reason>[^\n]*) -->\n)?"
     r"(?P<indent>[ >]*)(?P<fence>```+|~~~+) *(?P<language>[^\n]*)\n(?P<text>.*?)^[ >]*(?P=fence)[`~]* *$",

@@ -5,9 +5,9 @@ Each workload gets a new cluster on loopback. CPU time and resident memory are s
 background work that they cause. Written bytes are those of the whole device, so use an idle machine. Counts of keys and events are checked.
 
 Examples:
-  ./dev kubernetes-bench --rounds 3
-  ./dev kubernetes-bench --only pods-100k,pods-1m,overload --stores synod
-  ./dev kubernetes-bench --only cas --baseline ~/earlier/synod --perf watched
+  ./dev trial kube --rounds 3
+  ./dev trial kube --only pods-100k,pods-1m,overload --stores synod
+  ./dev trial kube --only cas --baseline ~/earlier/synod --perf watched
 
 Exit codes: 0 measured; 1 a workload failed, or Synod exceeded its memory or did not serve a client; 2 wrong arguments.
 """

@@ -7,8 +7,8 @@ A request is lost if it fails. An event is lost if one watch, which is never res
 The trial needs root, because it runs in its own namespaces and mounts a file system to fill.
 
 Examples:
-  ./dev kubernetes-availability
-  ./dev kubernetes-availability --stores synod --only removal,killed-leader --keep
+  ./dev trial kube-availability
+  ./dev trial kube-availability --stores synod --only removal,killed-leader --keep
 
 Exit codes: 0 Synod lost nothing, except requests that were in flight when a node was killed; 1 it lost more, or a
 procedure failed; 2 wrong arguments.
@@ -304,7 +304,7 @@ def main() -> int:
     if missing := network.missing():
         parser.error(missing)
     if not shutil.which("kube-apiserver"):
-        parser.error("kube-apiserver is not in the path: run this trial with ./dev kubernetes-availability")
+        parser.error("kube-apiserver is not in the path: run this trial with ./dev trial kube-availability")
     if ETCD in arguments.stores:
         arguments.etcd = arguments.etcd or peer.find()
     return network.isolated(lambda: run_script(lambda: compare(arguments)))

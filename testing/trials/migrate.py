@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Trials of `synod migrate` with real clusters on this machine. `./dev migrate` installs what they need.
+"""Trials of `synod migrate` with real clusters on this machine. `./dev trial migrate` installs what they need.
 
 clients   moves Kubernetes' API server, Patroni and etcd's own client from etcd to a keyspace and back, while they write
 kills     kills the command, both leaders and both lines at each step of the switch

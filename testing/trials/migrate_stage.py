@@ -84,13 +84,13 @@ class New(Synod):
         return bool((self.keyspace(name)["take_over"] or {}).get("equal"))
 
     def synod(self, *words: str) -> None:
-        self.run_once([self.arguments.synod, *words, *(f"--endpoint=127.0.0.1:{port}" for port in self.pages)])
+        self.run_once([self.arguments.synod, *words, *(f"--endpoints=127.0.0.1:{port}" for port in self.pages)])
 
 
 def migrate(arguments: argparse.Namespace, old: list[int], pages: list[int], name: str, *more: str) -> subprocess.Popen[str]:
     """Starts the command."""
     words = [arguments.synod, "migrate", ",".join(Store(old).urls()), "--keyspace", name, *more]
-    words += [f"--endpoint=127.0.0.1:{port}" for port in pages]
+    words += [f"--endpoints=127.0.0.1:{port}" for port in pages]
     return subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 

@@ -4,6 +4,7 @@ import argparse
 import math
 import os
 import shutil
+import tempfile
 from collections.abc import Callable
 
 
@@ -52,5 +53,5 @@ def add_cluster_options(parser: argparse.ArgumentParser, any_system: bool = True
         parser.add_argument("--system", help="Synod's quorum system")
     parser.set_defaults(system="majority")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of Synod's nodes")
-    parser.add_argument("--dir", default=".", help="where data directories are created: choose the disk to measure")
+    parser.add_argument("--dir", default=tempfile.gettempdir(), help="where data directories are created: choose the disk to measure")
     parser.add_argument("--keep", action="store_true", help="keep data and logs")

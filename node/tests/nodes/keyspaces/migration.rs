@@ -1,4 +1,4 @@
-//! Live migration from a real etcd into a keyspace. `./dev migrate` adds third-party clients, kills at each step, and
+//! Live migration from a real etcd into a keyspace. `./dev trial migrate` adds third-party clients, kills at each step, and
 //! a large store.
 
 mod checks;
