@@ -1,11 +1,15 @@
 """The steps of scenario.py with a zone goal, a keyspace's port and named tokens."""
 
 import json
+import socket
 import time
 from urllib.error import HTTPError
 
 from harness import CHART_MANUAL, CLUSTER, ETCDCTL, ROLLOUT, SYNOD, Harness, Step, wait_for
+from rig.polling import Poller
 from rig.repository import manual
+
+wait_for_dns = Poller(timeout_seconds=60, interval_seconds=1, retried=(socket.gaierror,))
 
 
 def etcdctl_at(port: int) -> str:
@@ -39,13 +43,21 @@ def set_zone_goal(harness: Harness) -> None:
     harness.shell(manual(CHART_MANUAL, "keyspace goal default"))
 
 
+def wait_for_pod_names(harness: Harness) -> None:
+    """A restarted pod has a new address. DNS caches the old one for 30 s, which can be longer than a rollout waits."""
+    for name, pod in harness.pods().items():
+        host, address = f"{name}.synod-peers.synod.svc.cluster.local", pod["status"]["podIP"]
+        wait_for_dns(f"{host} is {address}", lambda host=host, address=address: socket.gethostbyname(host) == address)
+
+
 def use_keyspace_port(harness: Harness) -> None:
     harness.upgrade(keyspaces={"orders": {"port": 2479}})
     harness.shell(f"{ROLLOUT}; {SYNOD} keyspace create orders --home local --survive zone --accept-risk one-region")
     harness.shell(f"until {etcdctl_at(2479)} put order 1; do sleep 1; done", 120)
     assert not harness.shell(f"{ETCDCTL} get order"), "the port leads to default"
+    wait_for_pod_names(harness)
     for port in (2379, 2479):
-        # Connects to every URL of the member list.
+        # Connects to every URL of the member list: the Service in `default`, and pods' names in other keyspaces.
         harness.shell(f"{etcdctl_at(port)} endpoint status --cluster")
 
 
