@@ -12,7 +12,6 @@ from unittest.mock import patch
 
 from certifier import read_secrets, run_job
 from helm import template
-from load import etcdctl, get_prefix
 from manifests import Region
 from pod import Pod, addresses_of, readable_by_all, wait_for
 from rig.apiserver import standalone
@@ -20,6 +19,13 @@ from rig.apiserver import standalone
 
 def from_now(ahead: timedelta) -> str:
     return f"{datetime.now(UTC) + ahead:%FT%TZ}"
+
+
+def etcdctl(pod: Pod, *arguments: str) -> str:
+    """Returns the output, which is empty after a failure."""
+    line = ["etcdctl", "--endpoints", pod.endpoint, "--command-timeout=5s", "--dial-timeout=1s", *arguments]
+    done = subprocess.run(line, capture_output=True, text=True, check=False, env=os.environ | {"ETCDCTL_API": "3"})
+    return done.stdout if done.returncode == 0 else ""
 
 
 def run_commands(pod: Pod, directory: Path) -> Iterator[str]:
@@ -63,9 +69,9 @@ def back_up(region: Region, pods: list[Pod], directory: Path) -> Iterator[str]:
 def trial(region: Region, pods: list[Pod], directory: Path) -> Iterator[str]:
     for pod in pods:
         pod.start()
-    wait_for("a write to the new cluster", lambda: etcdctl([pods[0].endpoint], "put", "founded", "yes")[0])
+    wait_for("a write to the new cluster", lambda: etcdctl(pods[0], "put", "founded", "yes"))
     last = pods[-1]
-    wait_for(f"{last.name} has the write", lambda: get_prefix([last.endpoint], "founded"))
+    wait_for(f"{last.name} has the write", lambda: etcdctl(last, "get", "founded"))
     yield from run_commands(pods[0], directory)
     mark = region.one("ConfigMap", "synod-founding")["data"]
     passed, distant = from_now(timedelta(seconds=-1)), from_now(timedelta(days=2))
@@ -74,7 +80,7 @@ def trial(region: Region, pods: list[Pod], directory: Path) -> Iterator[str]:
         mark["bootstrap"] = end
         kill(last)
         last.start()
-        wait_for(f"{last.name} starts with its data and the time {end}", lambda: get_prefix([last.endpoint], "founded"))
+        wait_for(f"{last.name} starts with its data and the time {end}", lambda: etcdctl(last, "get", "founded"))
 
     yield from back_up(region, pods, directory / "backups")
 
@@ -90,7 +96,7 @@ def trial(region: Region, pods: list[Pod], directory: Path) -> Iterator[str]:
     last.start()
     wait_for(f"{last.name} waits for admission", lambda: "not admitted yet" in last.last_words())
     pods[0].start()
-    wait_for(f"{last.name} has the write again", lambda: get_prefix([last.endpoint], "founded"))
+    wait_for(f"{last.name} has the write again", lambda: etcdctl(last, "get", "founded"))
     if [member["incarnation"] for member in last.status()["members"]] != [1, 1, 2]:
         yield f"with a new disk, {last.name} knows the members {last.status()['members']}"
 

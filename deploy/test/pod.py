@@ -6,7 +6,6 @@ A pod gets the arguments, the environment, the settings, the certificates and th
   address, and so does every name that peers dial.
 * Its files lie below a folder of its own: the mount paths in settings and arguments get that folder in front.
 * The command before stopping (preStop) is told that address; `minReadySeconds` is not waited for.
-* ConfigMaps and Secrets that are made by hand are put into the pod's files by the test: `renew`, `tell`.
 """
 
 import ctypes
@@ -20,7 +19,6 @@ import time
 import tomllib
 import urllib.error
 import urllib.request
-from pathlib import Path
 
 from manifests import expand
 
@@ -49,7 +47,6 @@ class Pod:
         self.drained = None
         self.environment = region.environment(index)
         self.name = self.environment["SYNOD_NODE"]
-        self.number = next(m["node"] for m in region.settings["member"] if m["name"] == self.name)
         context = region.pod["securityContext"]
         # Only root can change the user.
         self.user = (context["runAsUser"], context["runAsGroup"]) if os.geteuid() == 0 else None
@@ -100,31 +97,6 @@ class Pod:
                     (path / name).write_text(text)
                     self.give(path / name, 0o440)
 
-    def renew(self, secrets):
-        """Replaces the files that come from Secrets, as the kubelet does some time after a Secret was changed."""
-        volumes = {volume["name"]: volume for volume in self.region.pod["volumes"]}
-        for mount in self.region.container["volumeMounts"]:
-            volume = volumes.get(mount["name"], {})
-            if "secret" not in volume and "projected" not in volume:
-                continue
-            if mount.get("subPath") or mount.get("subPathExpr"):
-                continue
-            for name, text in self.content(volume, secrets, {}).items():
-                path = self.root / mount["mountPath"].lstrip("/") / name
-                fresh = path.with_name(path.name + ".new")
-                fresh.write_text(text)
-                self.give(fresh, 0o440)
-                fresh.rename(path)
-
-    def tell(self, documents):
-        """What the kubelet does some time after the ConfigMap `synod-join` was made, or, with nothing, deleted."""
-        folder = Path(self.inside(self.environment["SYNOD_JOIN"]))
-        for path in folder.iterdir():
-            path.unlink()
-        for name, text in documents.items():
-            (folder / name).write_text(text)
-            self.give(folder / name, 0o440)
-
     def lose_disk(self):
         """The claim is deleted, and another, empty one is bound."""
         (claim,) = self.region.statefulset["spec"]["volumeClaimTemplates"]
@@ -133,11 +105,6 @@ class Pod:
         shutil.rmtree(path)
         path.mkdir()
         self.give(path, 0o770)
-
-    def metric(self, series):
-        """The value of a series at /metrics; nothing while there is none."""
-        lines = self.http("/metrics")[1].splitlines()
-        return next((float(line.rsplit(" ", 1)[1]) for line in lines if line.startswith(series + " ")), None)
 
     def content(self, volume, secrets, addresses):
         """The files of a volume, by name."""
@@ -269,58 +236,6 @@ def wait_for(what, condition, seconds=90):
             return result
         time.sleep(0.1)
     raise TimeoutError(f"{what}: not within {seconds} s")
-
-
-def make_secrets(synod, folder, regions, addresses, again=False):
-    """The Secrets of operators and cert-manager, for each region, made by `synod certs`; `again` renews it under
-    the same authority. The certificate for clients has these addresses. An administrator's files are in `folder`."""
-    settings = regions[0].settings
-    cluster, authority = settings["cluster"], folder / "authority"
-
-    def certs(*arguments):
-        done = subprocess.run([synod, "certs", *arguments], capture_output=True, text=True, check=False)
-        if done.returncode != 0:
-            raise RuntimeError(f"synod certs {' '.join(arguments)}: {done.stderr.strip()}")
-
-    if not again:
-        certs("ca", "--dir", str(authority), "--cluster", cluster)
-        clients = ["--dir", str(folder / "clients"), "--cluster", "clients"]
-        certs("ca", *clients)
-        certs("node", *clients, "--node=1", "--region=any", *(f"--host={address}" for address in addresses))
-        certs("client", "--dir", str(authority), "--cluster", cluster, "--name=root")
-        (folder / "admin.token").write_text(os.urandom(16).hex())
-    files = {"tls.crt": "node-1.pem", "tls.key": "node-1.key", "ca.crt": "ca.pem"}
-    shared = {
-        "synod-tls": {key: (folder / "clients" / name).read_text() for key, name in files.items()},
-        "synod-operators": {"token": (folder / "admin.token").read_text()},
-    }
-    force = ["--force"] if again else []
-    ca = (authority / "ca.pem").read_text()
-
-    def pair(number, region):
-        certs("node", "--dir", str(authority), "--cluster", cluster, "--node", str(number), "--region", region, *force)
-        return [(authority / f"node-{number}.{ending}").read_text() for ending in ("pem", "key")]
-
-    secrets = {}
-    for region in regions:
-        own = secrets[region.name] = dict(shared)
-        if certificates := [item for item in region.all("Certificate") if "uris" in item["spec"]]:
-            own["synod-authority"] = {"ca.pem": ca}
-            for certificate in certificates:
-                (uri,) = certificate["spec"]["uris"]
-                # spiffe://<cluster>/region/<region>/node/<number>
-                _, _, uri_cluster, _, uri_region, _, number = uri.split("/")
-                assert uri_cluster == cluster, uri
-                pem, key = pair(number, uri_region)
-                own[certificate["spec"]["secretName"]] = {"tls.crt": pem, "tls.key": key}
-        else:
-            own["synod-certificates"] = {"ca.pem": ca}
-            for member in settings["member"]:
-                if member["region"] == region.name:
-                    pem, key = pair(member["node"], region.name)
-                    index = member["name"].rsplit("-", 1)[1]
-                    own["synod-certificates"] |= {f"node-{index}.pem": pem, f"node-{index}.key": key}
-    return secrets
 
 
 def addresses_of(regions, network):

@@ -1,4 +1,4 @@
-"""The scenario `first-month`: after the installation, docs/operating/kubernetes.md, or the operator's guide."""
+"""The scenario `first-month`: after the installation, docs/operating/kubernetes.md."""
 
 import json
 import shutil
@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import guide
 from continuous_backup import CREDENTIALS, start_s3_server
-from harness import CLUSTER, ETCDCTL, IMAGE, NODES, SYNOD, is_running, wait_for
+from harness import CLUSTER, ETCDCTL, IMAGE, NEW_IMAGE, NODES, SYNOD, is_running, wait_for
 from regions import (
     ADDED_REGION,
     REGIONS,
@@ -23,7 +23,7 @@ from rig.repository import manual
 
 PAGE = "docs/operating/kubernetes.md"
 NODES_PER_REGION = 3
-NEW_IMAGE, WRONG_IMAGE = "registry.example.com/synod:0.8.1", "registry.example.com/synod:0.81"
+WRONG_IMAGE = "registry.example.com/synod:0.81"
 BUCKET_KEYS = [(f'"${name}"', value) for name, value in CREDENTIALS.items()]
 # Longer than a pod waits for its permit in a cluster that is being deleted.
 PERMIT_WAIT_SECONDS = 70
@@ -158,9 +158,9 @@ def remove_region(regions: Regions) -> None:
     wait_for_voters(regions, regions.members())
 
 
-def lose_volume(regions: Regions, page: str = PAGE) -> None:
-    """A machine reboots without its disk. The PersistentVolume remains, so the claim stays `Bound`."""
-    harness, before = regions.all["eu-west-1"], regions.first.members()["eu-west-1-1"]["incarnation"]
+def reboot_without_volume(regions: Regions) -> None:
+    """The PersistentVolume of eu-west-1-1 remains, so its claim stays `Bound`."""
+    harness = regions.all["eu-west-1"]
     machine = f"eu-west-1/{harness.machine_of('synod-1')}"
     claim = harness.api.call("GET", "/api/v1/namespaces/synod/persistentvolumeclaims/data-synod-1")
     harness.stop_writer()
@@ -169,9 +169,18 @@ def lose_volume(regions: Regions, page: str = PAGE) -> None:
     harness.shell(f"{CLUSTER} power-on {machine}")
     guide.start_application(harness)
     wait_for("the kubelet misses the volume", lambda: "FailedMount" in harness.shell("kubectl -n synod events"))
-    regions.follow(page, "data-synod-1 --wait" if page == PAGE else "pvc/data-synod-1")
+
+
+def replace_volume(regions: Regions, page: str, words: str) -> None:
+    before = regions.first.members()["eu-west-1-1"]["incarnation"]
+    regions.follow(page, words)
     wait_for("a new incarnation", lambda: regions.first.members()["eu-west-1-1"]["incarnation"] > before)
     wait_for_voters(regions, regions.members())
+
+
+def lose_volume(regions: Regions) -> None:
+    reboot_without_volume(regions)
+    replace_volume(regions, PAGE, "data-synod-1 --wait")
 
 
 def remove_initial_pod(regions: Regions) -> None:
@@ -183,8 +192,7 @@ def remove_initial_pod(regions: Regions) -> None:
 
 def renew_certificates(regions: Regions) -> None:
     def served() -> set[str]:
-        pods = [pod for harness in regions.all.values() for pod in harness.pods().values()]
-        return {ssl.get_server_certificate((pod["status"]["podIP"], 7480), timeout=10) for pod in pods}
+        return {ssl.get_server_certificate((pod["status"]["podIP"], 7480), timeout=10) for pod in regions.pods()}
 
     pods, before = regions.uids(), served()
     regions.follow(PAGE, "certs renew")

@@ -1,12 +1,13 @@
-"""The scenario `first-month` with the operator, whose guide replaces the steps for upgrades and members."""
+"""The scenario `operator-first-month`, in which the operator's guide replaces the steps for upgrades and members."""
 
 from collections.abc import Callable
 
 import first_month
 import guide
 from continuous_backup import CREDENTIALS
-from first_month import NEW_IMAGE, WRONG_IMAGE, wait_for_image, wait_for_voters
-from harness import IMAGE, wait_for
+from first_month import WRONG_IMAGE, wait_for_image, wait_for_voters
+from harness import IMAGE, NEW_IMAGE, wait_for
+from operators import wait_for_condition
 from regions import ADDED_REGION, Regions
 
 PAGE = "docs/operating/operator.md"
@@ -76,7 +77,11 @@ def remove_region(regions: Regions) -> None:
 
 
 def lose_volume(regions: Regions) -> None:
-    first_month.lose_volume(regions, PAGE)
+    """The operator names the remedy after five minutes."""
+    remedy = "delete --wait=false pvc/data-synod-1 pod/synod-1"
+    first_month.reboot_without_volume(regions)
+    wait_for_condition(regions.all["eu-west-1"], "Stalled", True, remedy, seconds=480)
+    first_month.replace_volume(regions, PAGE, remedy)
 
 
 def remove_initial_pod(regions: Regions) -> None:

@@ -1,4 +1,4 @@
-"""What the steps of scenario.py use: a shell, a view of one Kubernetes cluster, and a client that writes in it.
+"""What the steps of scenario.py use: a shell, a view of each Kubernetes cluster, and a client that writes in it.
 
 The steps run in the network of the clusters.
 """
@@ -27,6 +27,7 @@ CLUSTER = Path(__file__).resolve().with_name("cluster")
 NODES = "--selector app.kubernetes.io/name=synod"
 CHART_MANUAL = "deploy/chart/README.md"
 IMAGE = "registry.example.com/synod:0.8.0"
+NEW_IMAGE = "registry.example.com/synod:0.8.1"
 UPGRADE = "helm -n synod upgrade --install synod deploy/chart -f values.yaml"
 ROLLOUT = "kubectl -n synod rollout status statefulset synod"
 SYNOD = "kubectl -n synod exec synod-0 -- synod"
@@ -53,7 +54,10 @@ def unverified_tls() -> ssl.SSLContext:
     return context
 
 
-def fetch(url: str, body: bytes | None = None, context: ssl.SSLContext | None = None, seconds: float = 10) -> str:
+def fetch(
+    url: str | urllib.request.Request, body: bytes | None = None, context: ssl.SSLContext | None = None,
+    seconds: float = 10,
+) -> str:
     handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context or unverified_tls())
     with urllib.request.build_opener(*handlers).open(url, body, seconds) as response:
         return str(response.read().decode())
@@ -66,6 +70,10 @@ def is_running(pod: Any) -> bool:
 def is_ready(pod: Any) -> bool:
     conditions = {condition["type"]: condition["status"] for condition in pod["status"].get("conditions", [])}
     return conditions.get("Ready") == "True" and "deletionTimestamp" not in pod["metadata"]
+
+
+def count_restarts(pod: Any) -> int:
+    return sum(container["restartCount"] for container in pod["status"].get("containerStatuses", []))
 
 
 class Harness:
@@ -154,16 +162,17 @@ class Harness:
         self.shell(manual(CHART_MANUAL, "--ca-secret"))
         self.start_writer_with("orders")
 
-    def start_writer_with(self, secret: str | None, pause_seconds: float = 0.7) -> None:
+    def start_writer_with(self, secret: str | None, pause_seconds: float = 0.7, **variables: str) -> None:
         """Replaces the writer with one that has only this Secret, or that uses no TLS."""
-        variables = {"CLUSTER": str(self.cluster), "PAUSE": str(pause_seconds)}
+        variables |= {"CLUSTER": str(self.cluster), "PAUSE": str(pause_seconds)}
         variables["ETCDCTL_ENDPOINTS"] = "http://synod.synod.svc:2379"
         container: dict[str, Any] = {"name": "writer", "image": "localhost/client:1", "command": ["sh", "-c", WRITER]}
         container["resources"] = CPU_REQUEST
         spec = {"nodeName": f"machine-{self.machines}", "terminationGracePeriodSeconds": 0, "containers": [container]}
         if secret:
             variables |= {"ETCDCTL_ENDPOINTS": "https://synod.synod.svc:2379", "ETCDCTL_CACERT": "/tls/ca.crt"}
-            variables |= {"ETCDCTL_CERT": "/tls/tls.crt", "ETCDCTL_KEY": "/tls/tls.key"}
+            if "tls.key" in self.api.call("GET", f"/api/v1/namespaces/default/secrets/{secret}")["data"]:
+                variables |= {"ETCDCTL_CERT": "/tls/tls.crt", "ETCDCTL_KEY": "/tls/tls.key"}
             container["volumeMounts"] = [{"name": "tls", "mountPath": "/tls"}]
             spec["volumes"] = [{"name": "tls", "secret": {"secretName": secret}}]
         container["env"] = [{"name": name, "value": value} for name, value in variables.items()]
@@ -217,3 +226,35 @@ class Harness:
 
 
 Step = Callable[[Harness], None]
+
+
+class Clusters:
+    """One Kubernetes cluster for each region."""
+
+    def __init__(self, directory: Path, machines: int, regions: list[str]) -> None:
+        self.directory = directory
+        self.all = {name: Harness(directory, machines, number) for number, name in enumerate(regions, 1)}
+        self.first = self.all[regions[0]]
+
+    def pods(self) -> list[Any]:
+        return [pod for harness in self.all.values() for pod in harness.pods().values()]
+
+    def uids(self) -> set[str]:
+        return {uid for harness in self.all.values() for uid in harness.uids()}
+
+    def images(self) -> set[str]:
+        return {pod["spec"]["containers"][0]["image"] for pod in self.pods()}
+
+    def check_writes(self, since: float, regions: list[str] | None = None) -> str:
+        """These regions, or all with a writer, must accept writes, and have those that any region has acknowledged."""
+        regions = regions or [region for region, harness in self.all.items() if harness.has_writer()]
+        assert regions, "no client writes"
+        pauses = [self.all[region].wait_for_write(since) for region in regions]
+        written = {key: second for harness in self.all.values() for key, second in harness.acknowledged().items()}
+        for region in regions:
+            self.all[region].check_stored(written)
+        return f"longest pauses {pauses} s, all {len(written)} writes are there"
+
+    def print_state(self) -> None:
+        for harness in self.all.values():
+            harness.print_state()

@@ -1,11 +1,11 @@
-"""What must hold throughout the first month: a quorum runs, and no node serves a client without a certificate."""
+"""Checks that sample the pods during a `with` block, and raise a violation at its end."""
 
 import json
 import ssl
 from http.client import HTTPException
 from pathlib import Path
 
-from harness import Harness, fetch, is_ready, is_running, unverified_tls
+from harness import Clusters, fetch, is_ready, is_running, unverified_tls
 from rig.gateway import encode
 from rig.writer import Background
 
@@ -20,26 +20,32 @@ def serves(url: str, context: ssl.SSLContext | None = None) -> bool:
         return False
 
 
-class Invariants(Background):
-    """Samples the pods during a `with` block. A violation is raised at its end."""
+class QuorumCheck(Background):
+    """At most `spare` voters are stopped at a time. Counts containers, so a slow node is no violation."""
 
-    def __init__(self, regions: dict[str, Harness], ca: Path, spare: int) -> None:
-        """Every quorum system of the month survives the loss of any `spare` voters."""
-        super().__init__([self.watch_quorum, self.watch_strangers])
-        self.regions, self.ca, self.spare = regions, ca, spare
-        self.voters = {name for name, member in next(iter(regions.values())).members().items() if member["voter"]}
+    def __init__(self, clusters: Clusters, spare: int) -> None:
+        super().__init__([self.watch])
+        self.regions, self.spare = clusters.all, spare
+        self.voters = {name for name, member in clusters.first.members().items() if member["voter"]}
         self.most_stopped = 0
 
-    def watch_quorum(self) -> None:
-        """Counts containers, so a node that is merely slow is no violation."""
+    def watch(self) -> None:
         for _ in self.turns(1):
             stopped = set(self.voters)
             for region, harness in self.regions.items():
                 stopped -= {name.replace("synod", region) for name, pod in harness.pods().items() if is_running(pod)}
-            assert len(stopped) <= self.spare, f"the quorum is not certain without {sorted(stopped)}"
+            assert len(stopped) <= self.spare, f"{sorted(stopped)} are stopped at the same time"
             self.most_stopped = max(self.most_stopped, len(stopped))
 
-    def watch_strangers(self) -> None:
+
+class AccessCheck(Background):
+    """No node serves a client without a certificate."""
+
+    def __init__(self, clusters: Clusters, ca: Path) -> None:
+        super().__init__([self.watch])
+        self.regions, self.ca = clusters.all, ca
+
+    def watch(self) -> None:
         for _ in self.turns(5):
             self.check_strangers()
 
@@ -50,7 +56,7 @@ class Invariants(Background):
                     url = f"{scheme}://{pod['status']['podIP']}"
                     assert not serves(url), f"{name} in {region} serves {url} without a client certificate"
 
-    def check_access(self) -> None:
+    def check_administrator(self) -> None:
         """The request that the nodes deny to a stranger must succeed with a certificate."""
         self.check_strangers()
         context = unverified_tls()

@@ -4,8 +4,8 @@ import re
 from collections.abc import Callable
 from pathlib import Path
 
-from harness import Harness
-from invariants import Invariants
+from harness import Clusters
+from invariants import AccessCheck, QuorumCheck
 from rig.polling import Poller
 from rig.repository import ROOT, manual
 
@@ -54,13 +54,11 @@ def check_printed_commands(output: str, commands: str) -> None:
         assert found, f"the manual lacks {command!r} at its place in:\n{output}"
 
 
-class Regions:
+class Regions(Clusters):
     def __init__(self, directory: Path, nodes: int) -> None:
         """Each region has this many nodes: the manual's three, or two."""
-        self.directory, self.nodes = directory, nodes
-        names = [*REGIONS, ADDED_REGION]
-        self.all = {name: Harness(directory, MACHINES, number) for number, name in enumerate(names, 1)}
-        self.first = self.all[REGIONS[0]]
+        super().__init__(directory, MACHINES, [*REGIONS, ADDED_REGION])
+        self.nodes = nodes
 
     def shell(self, commands: str, fails: bool = False) -> str:
         """Runs commands that have the manual's names and sizes."""
@@ -82,31 +80,12 @@ class Regions:
     def members(self, *added_regions: str) -> set[str]:
         return {f"{region}-{index}" for region in [*REGIONS, *added_regions] for index in range(self.nodes)}
 
-    def uids(self) -> set[str]:
-        return {uid for harness in self.all.values() for uid in harness.uids()}
-
-    def images(self) -> set[str]:
-        return {pod["spec"]["containers"][0]["image"] for one in self.all.values() for pod in one.pods().values()}
-
-    def check_writes(self, since: float, regions: list[str]) -> str:
-        """These regions must accept writes, and have every write that any region has acknowledged."""
-        pauses = [self.all[region].wait_for_write(since) for region in regions]
-        written = {key: second for harness in self.all.values() for key, second in harness.acknowledged().items()}
-        for region in regions:
-            self.all[region].check_stored(written)
-        return f"longest pauses {pauses} s, all {len(written)} writes are there"
-
     def run(self, step: Callable[["Regions"], None], since: float) -> str:
         """Runs a step between checks of everything that the first month promises."""
         if not self.first.pods():
             step(self)
             return "no client writes yet"
-        with Invariants(self.all, self.directory / "shop/ca", spare=self.nodes) as invariants:
+        with QuorumCheck(self, spare=self.nodes) as quorum, AccessCheck(self, self.directory / "shop/ca") as access:
             step(self)
-        invariants.check_access()
-        writes = self.check_writes(since, [region for region, harness in self.all.items() if harness.has_writer()])
-        return f"{writes}; at most {invariants.most_stopped} voters were stopped"
-
-    def print_state(self) -> None:
-        for harness in self.all.values():
-            harness.print_state()
+        access.check_administrator()
+        return f"{self.check_writes(since)}; at most {quorum.most_stopped} voters were stopped"

@@ -14,22 +14,33 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
+import alerts
 import certificates
 import continuous_backup
 import first_month
 import first_month_operator
+import operator_goals
+import operator_grid
+import operator_growth
+import operator_lifecycle
+import operator_recovery
 import production
-import regions
 import upgrade
-from harness import CHART_MANUAL, CLUSTER, IMAGE, NODES, ROLLOUT, STRANGER, SYNOD, UPGRADE, Harness, Step, wait_for
+from harness import CHART_MANUAL, CLUSTER, IMAGE, NODES, ROLLOUT, STRANGER, SYNOD, UPGRADE, Harness, wait_for
+from operators import OPERATOR_IMAGE, Operators, OperatorStep
+from regions import ADDED_REGION, MACHINES, REGIONS, Regions
 from rig.repository import ROOT, manual
 
 RESTORE_MANUAL = "docs/operating/restore.md"
 # Limits in seconds: for stopping a cluster, for a hung node to be ready again, and for writes to resume after a machine dies.
 STOP_TIMEOUT, HANG_TIMEOUT, FAILOVER_TIMEOUT = 90, 120, 10
+# The longest scenario takes about an hour on two CPUs.
+LIFETIME_SECONDS = 7200
 
 
 def check_duration(what: str, seconds: float, limit: float) -> None:
@@ -126,6 +137,20 @@ def reinstall(harness: Harness) -> None:
     harness.wait_until_ready()
 
 
+def join_with_document(harness: Harness) -> None:
+    """Without self-join, a pod that has lost its disk needs a join document."""
+    before = harness.members()["local-1"]["incarnation"]
+    harness.upgrade(settings={"self_join": {"role": "none"}})
+    harness.shell(f"{ROLLOUT}; kubectl -n synod delete pvc/data-synod-1 pod/synod-1")
+    harness.shell(f"{SYNOD} member replace local-1")
+    function = manual("docs/reference/behaviour/membership.md", "start_pod_with_document")
+    harness.shell(function.replace("us-east-1", "local") + "start_pod_with_document local 1")
+    # With its data, it starts without the document.
+    harness.shell("kubectl -n synod delete pod synod-1")
+    harness.wait_until_ready()
+    assert harness.members()["local-1"]["incarnation"] > before
+
+
 def delete_namespace(harness: Harness) -> None:
     """First as documented for the default grace period, then with a single command for a disposable cluster."""
     wait_until_stopped(harness, manual("docs/reference/kustomize.md", "delete namespace"))
@@ -134,30 +159,65 @@ def delete_namespace(harness: Harness) -> None:
     wait_until_stopped(harness, "kubectl delete namespace synod")
 
 
-# The first step of a scenario installs the cluster, and the last one removes it.
-SCENARIOS: dict[str, list[Step]] = {
-    "quick": [install, rolling_restart, uninstall],
-    "faults": [
-        install, drain, delete_all_pods, hang, lose_machine, restore, scale_to_zero, reinstall, delete_namespace,
-    ],
-    "production": [install, *production.STEPS, uninstall],
-    "certificates": [install, *certificates.STEPS, uninstall],
-    "drill": [install, *continuous_backup.STEPS, uninstall],
-    "upgrade-helm": [*upgrade.FROM_HELM, uninstall],
-    "upgrade-kustomize": [*upgrade.FROM_KUSTOMIZE, uninstall],
+@dataclass(frozen=True)
+class Scenario:
+    """Its first step installs Synod."""
+
+    steps: list[Callable[[Any], None]]
+    # Returns the argument of the steps, given their directory.
+    connect: Callable[[Path], Harness | Regions | Operators]
+    machines: int
+    regions: list[str]
+
+
+def in_one_cluster(*steps: Callable[[Harness], None], machines: int = 3) -> Scenario:
+    """Where machines fail, a fourth one is reserved for the writer."""
+    def connect(directory: Path) -> Harness:
+        harness = Harness(directory, machines)
+        harness.shell(f"./dev image --push {IMAGE}" + "; kubectl cordon machine-4" * (machines == 4))
+        return harness
+
+    return Scenario(list(steps), connect, machines, ["local"])
+
+
+def in_first_month(steps: list[Callable[[Regions], None]], nodes_per_region: int) -> Scenario:
+    return Scenario(steps, partial(Regions, nodes=nodes_per_region), MACHINES, [*REGIONS, ADDED_REGION])
+
+
+def with_operators(steps: list[OperatorStep], regions: list[str], machines: int = 3) -> Scenario:
+    def connect(directory: Path) -> Operators:
+        operators = Operators(directory, machines, regions)
+        operators.shell(f"./dev image --push {IMAGE}; ./dev image --operator --push {OPERATOR_IMAGE}")
+        return operators
+
+    return Scenario(steps, connect, machines, regions)
+
+
+SCENARIOS = {
+    "quick": in_one_cluster(install, rolling_restart, uninstall),
+    "faults": in_one_cluster(
+        install, alerts.restart_without_alerts, drain, delete_all_pods, hang, lose_machine, restore, scale_to_zero,
+        reinstall, join_with_document, delete_namespace, machines=4,
+    ),
+    "production": in_one_cluster(install, *production.STEPS, uninstall, machines=4),
+    "certificates": in_one_cluster(install, *certificates.STEPS, uninstall),
+    "drill": in_one_cluster(install, *continuous_backup.STEPS, uninstall),
+    "upgrade-helm": in_one_cluster(*upgrade.FROM_HELM, uninstall),
+    "first-month": in_first_month(first_month.STEPS, first_month.NODES_PER_REGION),
+    "operator-first-month": in_first_month(first_month_operator.STEPS, first_month_operator.NODES_PER_REGION),
+    "operator-lifecycle": with_operators(operator_lifecycle.STEPS, REGIONS),
+    "operator-goals": with_operators(operator_goals.STEPS, REGIONS),
+    "operator-grid": with_operators(operator_grid.STEPS, REGIONS),
+    "operator-growth": with_operators(operator_growth.STEPS, [operator_growth.REGION]),
+    "operator-recovery": with_operators(operator_recovery.STEPS, operator_recovery.SITES, machines=2),
 }
-FIRST_MONTH = "first-month"
 
 
-def count_machines(scenario: str) -> int:
-    """Where machines fail, the writer gets one of its own."""
-    return 4 if scenario in ("faults", "production") else 3
-
-
-def run_steps(subject: Harness | regions.Regions, steps: list[Callable[[Any], None]]) -> None:
-    """Skips the steps that have passed in this directory."""
-    for step in steps:
-        started, passed = time.time(), subject.directory / f"{step.__name__}.passed"
+def run_steps(directory: Path, scenario: Scenario) -> None:
+    """Runs in the network of the clusters. Skips the steps that have passed in this directory."""
+    subject = scenario.connect(directory)
+    for step in scenario.steps:
+        started, passed = time.time(), directory / f"{step.__name__}.passed"
         if passed.exists():
             continue
         try:
@@ -169,24 +229,13 @@ def run_steps(subject: Harness | regions.Regions, steps: list[Callable[[Any], No
         passed.touch()
 
 
-def run_scenario(directory: Path, arguments: argparse.Namespace) -> None:
-    """Runs in the network of the clusters."""
-    if arguments.scenario == FIRST_MONTH:
-        month = first_month_operator if arguments.operator else first_month
-        run_steps(regions.Regions(directory, month.NODES_PER_REGION), month.STEPS)
-        return
-    harness = Harness(directory, count_machines(arguments.scenario))
-    harness.shell(f"./dev image --push {IMAGE}" + "; kubectl cordon machine-4" * (harness.machines == 4))
-    run_steps(harness, SCENARIOS[arguments.scenario])
-
-
 def prepare_directory(directory: Path, arguments: argparse.Namespace) -> None:
     """Imitates a clone after `./dev install`. Its `./dev image` packages the given binaries, and compiles nothing."""
     for name in ("deploy", "dashboards"):
         shutil.rmtree(directory / name, ignore_errors=True)
         shutil.copytree(ROOT / name, directory / name, ignore=shutil.ignore_patterns("target"))
     (directory / "bin").mkdir(exist_ok=True)
-    operator = arguments.operator and arguments.operator_binary
+    operator = arguments.scenario.startswith("operator") and arguments.operator_binary
     binaries = {"synod": arguments.synod, "synod-released": arguments.old, "synod-operator": operator}
     for name, binary in binaries.items():
         if binary:
@@ -202,25 +251,25 @@ def prepare_directory(directory: Path, arguments: argparse.Namespace) -> None:
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--synod", required=True, type=Path)
-    parser.add_argument("--scenario", choices=[FIRST_MONTH, *SCENARIOS], default=FIRST_MONTH)
+    parser.add_argument("--scenario", choices=SCENARIOS, default="first-month")
     parser.add_argument("--quick", action="store_const", dest="scenario", const="quick", help="that scenario")
-    parser.add_argument("--operator", action="store_true", help="add the operator to the first month")
-    parser.add_argument("--operator-binary", type=Path)
-    parser.add_argument("--old", type=Path, help="the binary of the last release, for the upgrades")
+    parser.add_argument("--operator-binary", type=Path, help="for the operator's scenarios")
+    parser.add_argument("--old", type=Path, help="the binary of the last release, for the upgrade")
     parser.add_argument("--keep", type=Path, metavar="DIRECTORY", help="keep the clusters, or continue in them")
     parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
     arguments = parser.parse_args()
     if arguments.scenario.startswith("upgrade") and not arguments.old:
         parser.error(f"{arguments.scenario} needs --old")
-    if arguments.operator and (arguments.scenario != FIRST_MONTH or not arguments.operator_binary):
-        parser.error(f"--operator needs {FIRST_MONTH} and --operator-binary")
+    if arguments.scenario.startswith("operator") and not arguments.operator_binary:
+        parser.error(f"{arguments.scenario} needs --operator-binary")
     return arguments
 
 
 def main() -> int:
     arguments = parse_arguments()
+    scenario = SCENARIOS[arguments.scenario]
     if arguments.inside:
-        run_scenario(arguments.inside, arguments)
+        run_steps(arguments.inside, scenario)
         return 0
     if (check := subprocess.run([CLUSTER, "check"], capture_output=True, text=True)).returncode != 0:
         print(f"LEFT OUT: this machine cannot run Kubernetes: {check.stderr.strip()}", file=sys.stderr)
@@ -229,11 +278,11 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     directory = Path(arguments.keep or tempfile.mkdtemp(prefix="synod-scenario-", dir="/var/tmp")).resolve()
     os.environ["CLUSTER_STATE"] = str(directory / "kubernetes")
+    os.environ.setdefault("CLUSTER_LIFETIME", str(LIFETIME_SECONDS))
     prepare_directory(directory, arguments)
-    names = [*regions.REGIONS, regions.ADDED_REGION] if arguments.scenario == FIRST_MONTH else []
     try:
         if not (directory / "kubernetes").exists():
-            subprocess.run([CLUSTER, "up", str(count_machines(arguments.scenario)), *names], check=True)
+            subprocess.run([CLUSTER, "up", str(scenario.machines), *scenario.regions], check=True)
         status = subprocess.call([CLUSTER, "run", sys.executable, "-B", *sys.argv, f"--inside={directory}"])
     finally:
         if not arguments.keep:
