@@ -5,7 +5,7 @@ import socket
 import time
 from urllib.error import HTTPError
 
-from harness import CHART_MANUAL, CLUSTER, ETCDCTL, ROLLOUT, SYNOD, Harness, Step, wait_for
+from harness import CHART_MANUAL, CLUSTER, ETCDCTL, NODES, ROLLOUT, SYNOD, Harness, Step, wait_for
 from rig.polling import Poller
 from rig.repository import manual
 
@@ -104,4 +104,17 @@ def remove_node(harness: Harness) -> None:
     assert len(harness.members()) == 3
 
 
-STEPS: list[Step] = [set_zone_goal, use_keyspace_port, lose_zone, back_up_and_restore, add_node_under_goal, remove_node]
+def enlarge_disks(harness: Harness) -> None:
+    def capacities() -> list[str]:
+        claims = json.loads(harness.shell(f"kubectl -n synod get pvc {NODES} -o json"))["items"]
+        return [claim["status"]["capacity"]["storage"] for claim in claims]
+
+    pods = harness.uids()
+    harness.shell(manual(CHART_MANUAL, "--cascade=orphan") + ROLLOUT)
+    wait_for("the disks are larger", lambda: capacities() == ["100Gi"] * 3)
+    assert harness.uids() == pods
+
+
+STEPS: list[Step] = [
+    set_zone_goal, use_keyspace_port, lose_zone, back_up_and_restore, add_node_under_goal, remove_node, enlarge_disks,
+]
