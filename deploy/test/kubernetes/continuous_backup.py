@@ -52,8 +52,7 @@ def run_scheduled_drill(harness: Harness) -> None:
         jobs = json.loads(harness.shell("kubectl -n synod get jobs -o json"))["items"]
         return any(job["metadata"]["name"].startswith("synod-drill-") and job["status"].get("succeeded") for job in jobs)
 
-    harness.shell("""sed -i 's/{endpoint:/{drill: {schedule: "* * * * *"}, endpoint:/' values.yaml""")
-    harness.shell(f"{UPGRADE}; {ROLLOUT}")
+    harness.shell(f"{UPGRADE} --set 'continuousBackup.drill.schedule=* * * * *'; {ROLLOUT}")
     wait_for("the CronJob runs a drill", has_succeeded)
     # Enabling the drill has restarted all nodes, while the client was writing.
     (listed,) = json.loads(harness.shell("kubectl -n synod exec synod-0 -- /usr/bin/synod backup list -o json"))
