@@ -29,7 +29,8 @@ build_test_programs() {
     setup_python_clients
     cargo test --release --locked --workspace --no-run
     # A workspace of its own. The tests that mount the disk look for it in this directory.
-    local options=(--release --locked --manifest-path storage/faulty-disk/Cargo.toml --target-dir "$BUILT/../faulty-disk")
+    local options=(--release --locked --manifest-path storage/faulty-disk/Cargo.toml)
+    options+=(--target-dir "$BUILT/../faulty-disk")
     cargo build "${options[@]}"
     cargo test --no-fail-fast "${options[@]}"
 }
@@ -40,12 +41,13 @@ build_last_release() {
     local source=${XDG_CACHE_HOME:-$HOME/.cache}/synod-release-$LAST_RELEASE
     mkdir -p "$source"
     git archive "$LAST_RELEASE" | tar -x -C "$source"
-    RUSTC_WRAPPER='' CARGO_TARGET_DIR=$source/target "$source/dev" cargo build --release --locked --workspace --bin synod
+    RUSTC_WRAPPER='' CARGO_TARGET_DIR=$source/target \
+        "$source/dev" cargo build --release --locked --workspace --bin synod
     LAST_RELEASE_BINARY=$source/target/release/synod
 }
 
-# filtered_tests 'FILTER...' CARGO_OPTION... [-- TEST_OPTION...]: runs the tests whose path contains one of the filters. Unlike cargo, it
-# fails if a filter selects no test, as happens when a test or module is renamed.
+# filtered_tests 'FILTER...' CARGO_OPTION... [-- TEST_OPTION...]: runs the tests whose path contains one of the
+# filters. Unlike cargo, it fails if a filter selects no test, as happens when a test or module is renamed.
 filtered_tests() {
     local filters filter listed run=(cargo test --release --locked --no-fail-fast "${@:2}")
     read -r -a filters <<<"$1"
@@ -140,13 +142,15 @@ traces() (
     done
     # The model must check the quorums of a new configuration (R3, L5), and its first slot (R1). No run has a node 0.
     for phase in 1 2; do
-        sed -E "/^RunChange/s/(quorum$phase \|-> )[{][{}0-9, ]*[}]/\1{{0}}/g" "$directory/change-1000.tla" >"$directory/no-q$phase.tla"
+        sed -E "/^RunChange/s/(quorum$phase \|-> )[{][{}0-9, ]*[}]/\1{{0}}/g" \
+            "$directory/change-1000.tla" >"$directory/no-q$phase.tla"
         bad+=("$directory/no-q$phase.tla")
     done
     sed '/^RunAlpha/s/$/ + 1/' "$directory/change-1000.tla" >"$directory/late-change.tla"
     bad+=("$directory/late-change.tla")
     for mutant in acknowledge-before-sync sync-off-by-one forget-promise; do
-        "$BUILT/simulate" trace --seed 1 --steps 800 --containing violation --mutant "$mutant" >"$directory/$mutant.tla" || exit
+        "$BUILT/simulate" trace --seed 1 --steps 800 --containing violation --mutant "$mutant" \
+            >"$directory/$mutant.tla" || exit
         bad+=("$directory/$mutant.tla")
     done
     python3 paxos/spec/check.py --jar "$TLC" --trace "${good[@]}" --rejected "${bad[@]}"
@@ -174,7 +178,8 @@ fuzz_cargo() {
     CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-target}/fuzz" RUSTC_WRAPPER=$PWD/testing/fuzz/rustc cargo "$@"
 }
 
-# The arguments are a command of cargo-fuzz, and its own. The parsers have no unsafe code, so they need no sanitizer and no nightly Rust.
+# The arguments are a command of cargo-fuzz, and its own. The parsers have no unsafe code, so they need no
+# sanitizer and no nightly Rust.
 cargo_fuzz() {
     setup_cargo_tool cargo-fuzz
     fuzz_cargo fuzz "$1" --fuzz-dir testing/fuzz --sanitizer none --release --no-cfg-fuzzing --codegen-units 4 "${@:2}"
@@ -198,7 +203,8 @@ crash() {
     setup
     export CRASH_CYCLES="${1:-2000}"
     filtered_tests crash:: --workspace --test stores -- --nocapture --test-threads 1
-    CRASH_CYCLES=$((CRASH_CYCLES / 20 + 1)) filtered_tests crashes:: --workspace --test nodes -- --nocapture --test-threads 1
+    CRASH_CYCLES=$((CRASH_CYCLES / 20 + 1))
+    filtered_tests crashes:: --workspace --test nodes -- --nocapture --test-threads 1
 }
 
 # A data directory with one bit wrong, for every byte or every Nth.
@@ -279,26 +285,20 @@ handbook() {
 
 # Cargo for the Kubernetes operator: a workspace of its own, not optimised. The arguments are a command and its options.
 operator() {
-    CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-target}/operator" cargo "$1" --locked --manifest-path deploy/operator/Cargo.toml "${@:2}"
+    CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-target}/operator" \
+        cargo "$1" --locked --manifest-path deploy/operator/Cargo.toml "${@:2}"
 }
 
 kubernetes() {
     build
-    setup_deploy
     [[ $* == *quick* ]] || setup_seaweedfs
-    [[ $* != *--operator* ]] || operator build
+    [[ $* != *operator-* ]] || operator build
     if [[ $* == *upgrade-* && $* != *--old* ]]; then
         build_last_release
         set -- --old "$LAST_RELEASE_BINARY" "$@"
     fi
     set -- --operator-binary "$BUILT/../operator/debug/synod-operator" "$@"
     python3 -B deploy/test/kubernetes/scenario.py --synod "$SYNOD" "$@"
-}
-
-operator_trial() {
-    build
-    operator build
-    python3 -B deploy/operator/trial/run.py --synod "$SYNOD" --operator "$BUILT/../operator/debug/synod-operator" "$@"
 }
 
 package_tests() {

@@ -23,7 +23,8 @@ names_in() {
 # record NAME RESULT [SECONDS CPU_SECONDS]
 record() {
     local took=${3:-0} cpu=${4:-0}
-    printf '%4d:%02d %4d:%02d  %s: %s\n' $((took / 60)) $((took % 60)) $((cpu / 60)) $((cpu % 60)) "$1" "$2" >>"$RUN/results"
+    printf '%4d:%02d %4d:%02d  %s: %s\n' $((took / 60)) $((took % 60)) $((cpu / 60)) $((cpu % 60)) \
+        "$1" "$2" >>"$RUN/results"
 }
 
 # Sets CPU_SECONDS to the CPU time of this shell's finished children. A subshell would report its own.

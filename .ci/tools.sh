@@ -170,7 +170,8 @@ setup_seaweedfs() {
     fi
 }
 
-# Tools that check manifests; DEPLOY_TOOLS has those of Python. kubectl is not in Debian as new as needed: it must carry kustomize 5.
+# Tools that check manifests; DEPLOY_TOOLS has those of Python.
+# kubectl is not in Debian as new as needed: it must carry kustomize 5.
 setup_deploy() {
     local missing=()
     command -v systemd-analyze >/dev/null || missing+=(systemd)

@@ -78,7 +78,6 @@ SYNOD_HTTP_TLS_KEY_FILE=/etc/synod/certificates/node.key
 SYNOD_HTTP_TLS_TRUSTED_CA_FILE=/etc/synod/certificates/ca.pem
 SYNOD_HTTP_TLS_CLIENT_CRL_FILE=/etc/synod/certificates/revoked.crl
 """
-RELEASED_PATHS = EVERY_PATH.replace("SYNOD_ADMIN_TOKEN_FILE", "SYNOD_OPERATORS_TOKEN_FILE")
 RELEASED_UNIT = "under the unit of the last release"
 # Settings, and additional variables for node.env.
 CASES = {
@@ -90,7 +89,7 @@ CASES = {
     "everything, switched on before a restart": ("", ""),
     "everything, from the environment": (CLIENT_TLS + HTTP_TLS, EVERY_PATH),
     "with replaced files": (CLIENT_TLS + HTTP_TLS, EVERY_PATH),
-    RELEASED_UNIT: (CLIENT_TLS + HTTP_TLS, RELEASED_PATHS),
+    RELEASED_UNIT: (CLIENT_TLS + HTTP_TLS, EVERY_PATH),
 }
 # A case, the lines that are removed from the unit, and the expected fault.
 MUTANTS = {
@@ -261,7 +260,7 @@ def play(packages: Path, certificates: Path, case: str, folder: Path) -> str:
         return said
     if case == RELEASED_UNIT:
         # After an upgrade, the new unit must drain the node that the old one has started.
-        Path("/etc/synod/node.env").write_text(RELEASED_PATHS)
+        Path("/etc/synod/node.env").write_text(EVERY_PATH)
         unit = Path("/usr/lib/systemd/system/synod.service").read_text()
         Path("/etc/systemd/system/synod.service").write_text(unit.replace("--linger=5s", "--linger=0s"))
         machines.run("/usr/bin/systemctl", "restart", "synod")

@@ -255,7 +255,7 @@ def parse():
     parser.add_argument("--require-ratio", type=float, default=0.0, help="the least ratio that is good enough")
     parser.add_argument("--require-restart", type=float, default=0.0, metavar="SECONDS", help="the longest restart that is; 0: any")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of all nodes")
-    parser.add_argument("--dir", default=tempfile.gettempdir(), help="where data folders are made: choose the disk to measure")
+    parser.add_argument("--dir", default=tempfile.gettempdir(), help="where the data goes: choose the disk to measure")
     parser.add_argument("--most-copies", type=int, default=3, help="how many copies the member may begin")
     parser.add_argument("--filled", metavar="DIR", help="a folder that stays: filled by the first run, used by later ones")
     parser.add_argument("--keep", action="store_true", help="keep data and logs")

@@ -53,5 +53,5 @@ def add_cluster_options(parser: argparse.ArgumentParser, any_system: bool = True
         parser.add_argument("--system", help="Synod's quorum system")
     parser.set_defaults(system="majority")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of Synod's nodes")
-    parser.add_argument("--dir", default=tempfile.gettempdir(), help="where data directories are created: choose the disk to measure")
+    parser.add_argument("--dir", default=tempfile.gettempdir(), help="where the data goes: choose the disk to measure")
     parser.add_argument("--keep", action="store_true", help="keep data and logs")

@@ -203,6 +203,7 @@ SCENARIOS = {
     "certificates": in_one_cluster(install, *certificates.STEPS, uninstall),
     "drill": in_one_cluster(install, *continuous_backup.STEPS, uninstall),
     "upgrade-helm": in_one_cluster(*upgrade.FROM_HELM, uninstall),
+    "upgrade-manifests": in_one_cluster(*upgrade.FROM_MANIFESTS, uninstall),
     "first-month": in_first_month(first_month.STEPS, first_month.NODES_PER_REGION),
     "operator-first-month": in_first_month(first_month_operator.STEPS, first_month_operator.NODES_PER_REGION),
     "operator-lifecycle": with_operators(operator_lifecycle.STEPS, REGIONS),

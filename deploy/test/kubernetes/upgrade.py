@@ -101,6 +101,6 @@ def adopt_new_defaults(harness: Harness) -> None:
 
 
 FROM_HELM: list[Step] = [install_with_helm, upgrade_with_reused_values, upgrade_with_values_file]
-FROM_KUSTOMIZE: list[Step] = [
+FROM_MANIFESTS: list[Step] = [
     install_with_earlier_defaults, skip_upgrade_step, take_upgrade_step, move_to_helm, adopt_new_defaults,
 ]

@@ -1,5 +1,5 @@
-//! Live migration from a real etcd into a keyspace. `./dev trial migrate` adds third-party clients, kills at each step, and
-//! a large store.
+//! Live migration from a real etcd into a keyspace. `./dev trial migrate` adds third-party clients, kills at each
+//! step, and a large store.
 
 mod checks;
 mod connectivity;
