@@ -282,15 +282,25 @@ fn replay_scans_versions_that_are_close_and_looks_up_the_others() {
 #[test]
 fn replay_of_updates_does_not_scan_large_values_or_distant_keys() {
     // A version and its predecessor are neighbours, which must not make distant keys look close.
-    for (value_bytes, distance, max_scanned) in [(LARGE_BYTES, 1, 250), (10, 50, 400)] {
+    for (value_bytes, distance, max_scanned) in [(LARGE_BYTES, 1, 40), (10, 50, 150)] {
         let mut store = Fixture::new();
-        store.put(0..200 * distance, value_bytes);
-        (0..200).for_each(|at| store.put(at * distance..at * distance + 1, value_bytes));
-        let client = store.watch(0..200 * distance, 200);
-        let (lookups, scanned) = store.expect_events(&client, (0..200).map(|at| at * distance));
-        // Listing the changes scans one row for each.
+        store.put(0..60 * distance, value_bytes);
+        let keys = (0..60).map(|at| at * distance);
+        let update = |number| {
+            Op::Put(Put {
+                key: key(number),
+                value: vec![8; value_bytes].into(),
+                ..Put::default()
+            })
+        };
+        store.apply(&Command::Txn(Txn {
+            success: keys.clone().map(update).collect(),
+            ..Txn::default()
+        }));
+        let client = store.watch(0..60 * distance, 1);
+        let (lookups, scanned) = store.expect_events(&client, keys);
         assert!(
-            lookups <= 400 && scanned <= max_scanned,
+            lookups <= 120 && scanned <= max_scanned,
             "{lookups} lookups, {scanned} rows"
         );
     }
