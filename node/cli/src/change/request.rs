@@ -9,6 +9,7 @@ use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use control::assessment::AssessmentReport;
 use quorum::Configuration;
 use status::NodeStatus;
+use status::NodeStatus;
 
 /// Returns the endpoints of the keyspace `default` on the same nodes.
 pub(crate) fn default_endpoints(nodes: &Endpoints) -> Endpoints {
@@ -50,6 +51,16 @@ pub(crate) fn is_unsupported(version: &str) -> bool {
     matches!(numbers[..], [0, ..8, ..])
 }
 
+/// Returns the `targets` that have responded, beginning with the leader. Those with a full disk come last, because they
+/// neither assess nor forward a change.
+pub(super) fn ranked_targets<'l>(live: &'l ClusterStatus, targets: &Endpoints) -> Vec<&'l (String, NodeStatus)> {
+    let leader = live.leader().map(|status| status.node);
+    let mut nodes = Vec::from_iter(&live.nodes);
+    nodes.retain(|(endpoint, _)| targets.endpoints.contains(endpoint));
+    nodes.sort_by_key(|(_, status)| (Some(status.node) != leader, !status.disk.enough));
+    nodes
+}
+
 /// Requests a change.
 pub(super) fn send(node: &mut AdminClient, request: &ChangeRequest) -> Result<ChangeResponse> {
     let error = match node.send(&calls::reconfigure(request)) {
@@ -87,11 +98,7 @@ pub(crate) fn fetch_assessment(
     });
     let mut cause = "none of the endpoints responds with a replica".to_owned();
     let mut denial = None;
-    for (endpoint, status) in live
-        .nodes
-        .iter()
-        .filter(|(endpoint, _)| targets.endpoints.contains(endpoint))
-    {
+    for (endpoint, status) in ranked_targets(live, targets) {
         if status.leader.is_none() {
             cause = format!("{endpoint} knows no leader");
             continue;

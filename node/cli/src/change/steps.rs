@@ -234,14 +234,7 @@ impl Reconfiguration<'_> {
         configuration: &Configuration,
         reporter: &mut ProgressReporter,
     ) -> Result<bool> {
-        let leader = live.leader().map(|status| status.node);
-        let targets = live
-            .nodes
-            .iter()
-            .filter(|(endpoint, _)| self.targets.endpoints.contains(endpoint));
-        // A follower with a full disk forwards no change.
-        let polled = targets.min_by_key(|(_, status)| (Some(status.node) != leader, !status.disk.enough));
-        let Some((endpoint, _)) = polled else {
+        let Some(&(endpoint, _)) = request::ranked_targets(live, self.targets).first() else {
             request::check_has_replica(live, self.targets)?;
             reporter.waiting(&format!("no endpoint responds: {}", live.failures.join("; ")));
             std::thread::sleep(POLL_INTERVAL);
