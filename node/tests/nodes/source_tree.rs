@@ -53,16 +53,17 @@ fn no_library_with_unit_tests_has_them_disabled() {
 
 #[test]
 fn ci_runs_every_module_of_protocol_tests_that_checks_mutants() {
-    let dev = fs::read_to_string(repository().join("dev")).expect("the script");
-    let filters = dev.lines().find(|line| line.contains("local modules="));
+    let script = fs::read_to_string(repository().join(".ci/commands.sh")).expect("the script");
+    let (_, function) = script.split_once("\nmutants() {").expect("the function");
+    let (filters, _) = function.split_once("\n}").expect("its end");
     let mut files = BTreeSet::new();
     add_rust_files(&repository().join("paxos/tests/protocol"), &mut files);
     files.retain(|file| fs::read_to_string(file).expect("a source file").contains("Mutant::"));
     files.retain(|file| !file.ends_with("scenario.rs"));
     assert!(!files.is_empty());
     for module in files.iter().filter_map(|file| file.file_stem()?.to_str()) {
-        let is_selected = filters.is_some_and(|line| line.contains(&format!("{module}::")));
-        assert!(is_selected, "the step \"mutants\" of ./dev does not run {module}");
+        let is_selected = filters.contains(&format!("{module}::"));
+        assert!(is_selected, "the check \"mutants\" does not run {module}");
     }
 }
 

@@ -265,7 +265,8 @@ async fn a_peer_that_is_too_old_is_rejected_with_the_ways_to_upgrade() {
         rejection.is_some_and(|it| it.reason() == "wire_version" && it.to_string().contains(ADVICE))
     })
     .await;
-    assert!(!one.transport.is_connected(NodeId(2)) && !too_old.transport.is_connected(NodeId(1)));
+    // The old node shares a version, so it counts itself as connected until its first stream is rejected.
+    assert!(!one.transport.is_connected(NodeId(2)));
 
     // An old node that opens a stream receives the advice as the reason for closing its connection.
     let hello = StreamHello {
