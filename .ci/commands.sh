@@ -99,11 +99,6 @@ chaos_tests() {
     queued_tests "$1"
 }
 
-simulations() {
-    cargo test --release --locked --no-fail-fast --workspace --test simulations -- \
-        --skip smoke_seeds --skip driver_mutants:: --skip explored_to_the_end
-}
-
 # Breaks every rule of the core in turn.
 mutants() {
     local modules='scripts:: changes:: departures:: endorsements:: late_writes:: silent_hosts:: snapshots::'
