@@ -9,7 +9,6 @@ use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use control::assessment::AssessmentReport;
 use quorum::Configuration;
 use status::NodeStatus;
-use status::NodeStatus;
 
 /// Returns the endpoints of the keyspace `default` on the same nodes.
 pub(crate) fn default_endpoints(nodes: &Endpoints) -> Endpoints {
