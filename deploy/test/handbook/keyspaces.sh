@@ -27,7 +27,9 @@ follow docs/operating/keyspaces.md 'backup rollback'
 equals paid orders value order/1
 
 follow docs/operating/keyspaces.md 'keyspace delete'
-fails 'is deleted' orders etcdctl get order/1
+# Writes end with the command. A follower serves reads until it has applied the deletion.
+fails 'deleted' orders etcdctl put order/1 late
+eventually fails 'is deleted' orders etcdctl get order/1
 synod keyspace undelete orders
 eventually equals paid orders value order/1
 
