@@ -5,8 +5,6 @@ import re
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 
-from rig.cluster import Failed
-
 MAX_RATIO = 1.25
 # A cell that was worse in the first round needs this many good rounds, because one can be luck too.
 CLEARING_ROUNDS = 2
@@ -99,8 +97,6 @@ def stops_release(cell: Comparison) -> bool:
 
 
 def accepted_cells(changelog: str, baseline_version: str) -> set[str]:
-    """Reads the sections above that of the baseline, so an entry excuses only its own release."""
+    """Reads only the sections above that of the baseline, if it has one, so an entry excuses only its own release."""
     since, heading, _ = changelog.partition(f"\n## {baseline_version}\n")
-    if not heading:
-        raise Failed(f"the changelog has no section for the baseline, which has the version {baseline_version}")
-    return set(ACCEPTANCE.findall(since))
+    return set(ACCEPTANCE.findall(since)) if heading else set()

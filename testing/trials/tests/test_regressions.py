@@ -9,7 +9,6 @@ TRIALS = Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(TRIALS), str(TRIALS.parent)]
 
 from regressions_verdicts import Sample, Verdict, accepted_cells, compare, stops_release  # noqa: E402
-from rig.cluster import Failed  # noqa: E402
 
 ROUNDS = 5
 OLD, SLOW = {"cell": Sample(100)}, {"cell": Sample(126)}
@@ -114,9 +113,8 @@ class Changelog(unittest.TestCase):
         self.assertEqual(accepted_cells(CHANGELOG, "1.1.0"), unreleased)
         self.assertEqual(accepted_cells(CHANGELOG, "1.0.0"), unreleased | {"earlier/release: cell"})
 
-    def test_a_baseline_without_a_section_is_an_error(self):
-        with self.assertRaisesRegex(Failed, "1.1"):
-            accepted_cells(CHANGELOG, "1.1")
+    def test_nothing_is_accepted_against_a_baseline_without_a_section(self):
+        self.assertEqual(accepted_cells(CHANGELOG, "1.1"), set())
 
 
 if __name__ == "__main__":
